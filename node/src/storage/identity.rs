@@ -192,6 +192,12 @@ impl DataDir {
         member_identity(self.file.current())
     }
 
+    /// Whether a change of the identity failed half-way. Only the next start can tell whose
+    /// directory this is.
+    pub const fn is_in_doubt(&self) -> bool {
+        self.file.is_in_doubt()
+    }
+
     /// Which directory this is, also while unjoined. The log's ID.
     pub const fn directory_id(&self) -> [u8; 16] {
         self.file.current().owner

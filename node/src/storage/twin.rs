@@ -171,6 +171,11 @@ impl<T: Small> Twin<T> {
         &self.current
     }
 
+    /// Whether the last write failed: the disk then holds the old content, or the new one.
+    pub(crate) const fn is_in_doubt(&self) -> bool {
+        self.generation != self.current.generation
+    }
+
     /// Makes both copies equal to the good one; durable on return.
     pub(crate) fn mend(&mut self) -> Result<(), Error> {
         match self.is_good {

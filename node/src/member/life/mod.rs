@@ -17,7 +17,7 @@ mod start;
 use crate::config::{InitialState, NodeConfig, Start};
 use crate::env::Environment;
 use crate::env::locks::Mutex;
-use crate::member::core::input::{AdminCall, Input};
+use crate::member::core::input::{AdminCall, AdminReply, Input};
 use crate::member::driver::Ended;
 use crate::member::driver::event::Event;
 use crate::member::driver::history::set_history_aside;
@@ -199,9 +199,7 @@ impl Lifecycle {
                         let (uuid, epoch) = (bootstrap.cluster_uuid, self.config.epoch);
                         let new = genesis::bootstrap(uuid, epoch, bootstrap.member_id, urls);
                         let result = self.become_member(&new);
-                        let is_member = result.is_ok();
-                        reply.send(result);
-                        if is_member {
+                        if self.answer_attempt(result, reply)? {
                             return Ok(Idle::Initialized);
                         }
                     }
@@ -209,9 +207,7 @@ impl Lifecycle {
                         if self.dir.identity().is_none() || join.displaces.is_some() =>
                     {
                         let result = self.join(&join);
-                        let is_member = result.is_ok();
-                        reply.send(result);
-                        if is_member {
+                        if self.answer_attempt(result, reply)? {
                             return Ok(Idle::Initialized);
                         }
                     }
@@ -234,6 +230,27 @@ impl Lifecycle {
                 }
             }
         }
+    }
+
+    /// Answers a `Bootstrap` or `Join`, and returns whether this node is a member now.
+    ///
+    /// # Errors
+    /// The identity on disk may name the member although the attempt failed. Another attempt would
+    /// clear that member's log, so the node ends instead.
+    fn answer_attempt(
+        &self,
+        result: Result<(), AdminError>,
+        reply: AdminReply<()>,
+    ) -> Result<bool, LifeError> {
+        if let Err(error) = &result
+            && self.dir.is_in_doubt()
+        {
+            reply.send(Err(RequestError::Stopped.into()));
+            return Err(LifeError::Failed(error.to_string()));
+        }
+        let is_member = result.is_ok();
+        reply.send(result);
+        Ok(is_member)
     }
 
     /// A peer has refused this directory (W7, C12): it may have voted or acknowledged what it has
