@@ -142,8 +142,6 @@ pub struct NodeConfig {
     pub heartbeat_ms: u64,
     /// Base of the election timeout, ms; at least five heartbeats.
     pub election_ms: u64,
-    /// Applied entries after which the log in memory may be trimmed.
-    pub snapshot_count: u64,
     /// Entries kept behind the applied index for followers that lag.
     pub snapshot_catchup_entries: u64,
     /// What may change while the node runs, as it is without a file.
@@ -183,7 +181,6 @@ impl NodeConfig {
             epoch: 0,
             heartbeat_ms: 100,
             election_ms: 1000,
-            snapshot_count: 10_000,
             snapshot_catchup_entries: 5_000,
             hot: HotSettings::default(),
             settings_file: None,

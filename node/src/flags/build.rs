@@ -199,7 +199,6 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
             config.election_ms
         )));
     }
-    config.snapshot_count = positive(raw, "snapshot-count")?;
     config.snapshot_catchup_entries = positive(raw, "snapshot-catchup-entries")?;
     config.hot = hot::hot(raw)?;
     config.settings_file = match raw.text("settings-file") {

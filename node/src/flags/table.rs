@@ -373,8 +373,8 @@ const FLAGS: &[Flag] = &[
         "snapshot-count",
         "10000",
         Number,
-        Served,
-        "applied entries before the log is trimmed",
+        Accepted,
+        "the log is trimmed all the time: see --snapshot-catchup-entries",
     ),
     flag(
         "snapshot-catchup-entries",
