@@ -51,7 +51,7 @@ pub struct NewMember {
     /// The first entry of a new cluster; `None` to join a running one.
     pub first_entry: Option<Entry>,
     /// Where members of a running cluster are reached: who may say whom this one is to believe,
-    /// until it has a membership of its own.
+    /// until it has a membership of its own, or after damage has taken it.
     pub seeds: Vec<String>,
 }
 
@@ -135,13 +135,15 @@ pub fn from_static_list(
         Payload::Empty | Payload::Command(_) => [0; 16],
     };
     let cluster = ClusterInfo { uuid, id };
+    let others = members.iter().filter(|member| member.id != member_id);
+    let seeds = others.flat_map(|other| other.peer_urls.clone()).collect();
     let first_entry = Some(first_entry(cluster, members));
     Ok(NewMember {
         cluster,
         member_id,
         epoch: FIRST_EPOCH,
         first_entry,
-        seeds: Vec::new(),
+        seeds,
     })
 }
 
