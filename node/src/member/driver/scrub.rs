@@ -1,6 +1,6 @@
 //! The thread that reads the stored history again, slowly, in search of damage.
 //!
-//! Must not know: what is done about damage (`heal.rs`).
+//! Must not know: what is done about damage (`core/history.rs`).
 
 use crate::env::Clock;
 use crate::member::driver::background::BackgroundThread;

@@ -15,10 +15,18 @@ use std::time::Duration;
 const DURABLE_WAIT: Duration = Duration::from_millis(50);
 /// How often it looks.
 const DURABLE_LOOKS_MAX: usize = 100;
+/// A snapshot whose transfer has failed so often may be the cause itself.
+const FAILURES_MAX: u32 = 3;
 
 /// The snapshot taken last, with its position. It serves the next try, and whoever else needs one
 /// meanwhile: taking one costs links and a copy, and holds segments on the disk.
-pub type Kept = Arc<Mutex<Option<(Snapshot, SnapshotMeta)>>>;
+pub type Kept = Arc<Mutex<Option<Taken>>>;
+
+pub struct Taken {
+    snapshot: Snapshot,
+    meta: SnapshotMeta,
+    failures: u32,
+}
 
 pub struct Sending {
     pub local: Local,
@@ -48,17 +56,25 @@ impl Sending {
                 .map(|chunk| Arc::from(&chunk[..]))
                 .map_err(TransferError::snapshot)
         });
-        if let Err(TransferError::Snapshot(_)) = sent {
-            // It would fail again: the next try takes another one.
-            *self.kept.lock() = None;
+        sent.inspect_err(|error| self.note_failure(error))
+    }
+
+    /// Gives up a snapshot that would fail again: the next try takes another one. Some damage shows
+    /// only when the receiver verifies the records, so the history is scrubbed as well.
+    fn note_failure(&self, error: &TransferError) {
+        let given_up = self.kept.lock().take_if(|taken| {
+            taken.failures += 1;
+            taken.failures >= FAILURES_MAX || matches!(error, TransferError::Snapshot(_))
+        });
+        if given_up.is_some() {
+            self.snapshotter.suspect_damage();
         }
-        sent
     }
 
     /// A snapshot that reaches far enough: the one that is there, or a new one.
     fn snapshot(&self) -> Result<(Snapshot, SnapshotMeta), TransferError> {
         let mut kept = self.kept.lock();
-        if let Some((snapshot, meta)) = &*kept
+        if let Some(Taken { snapshot, meta, .. }) = &*kept
             && meta.last.index >= self.at_least
         {
             return Ok((snapshot.clone(), meta.clone()));
@@ -87,7 +103,11 @@ impl Sending {
                 "the membership has changed meanwhile",
             ));
         }
-        *kept = Some((snapshot.clone(), meta.clone()));
+        *kept = Some(Taken {
+            snapshot: snapshot.clone(),
+            meta: meta.clone(),
+            failures: 0,
+        });
         Ok((snapshot, meta))
     }
 }

@@ -20,13 +20,18 @@ const INDEX_BLOCK_BYTES: usize = 64 << 10;
 const ENTRY_FIXED_BYTES: usize = 9;
 const TABLE_FIXED_BYTES: usize = 16;
 
+/// Room for any one chunk of a file of this length.
+pub(super) fn chunk_buffer(len: u64) -> Vec<u8> {
+    vec![0; len.min(CHUNK_BYTES as u64) as usize]
+}
+
 /// Writes the footer behind the records, which end at `data_end`, then the trailer, both synced.
 /// Answers the trailer and the length of the file.
 pub(super) fn seal(segment: &Opened<'_>, data_end: u64) -> Result<(Trailer, u64), Error> {
     let (trailer, mut writer) = write_index(segment, data_end)?;
     let table_at = writer.position;
     let mut sums = ChunkSums::default();
-    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut buffer = chunk_buffer(table_at);
     let mut at = 0;
     while at < table_at {
         let want = buffer.len().min((table_at - at) as usize);

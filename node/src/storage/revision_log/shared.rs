@@ -149,9 +149,13 @@ impl Shared {
         match error {
             Error::Corrupt { .. } => self.note_damage(error),
             // The device may be able to read it the next time.
-            Error::Read { .. } => self.suspicion.store(true, Ordering::Release),
+            Error::Read { .. } => self.suspect_damage(),
             _ => {}
         }
+    }
+
+    pub fn suspect_damage(&self) {
+        self.suspicion.store(true, Ordering::Release);
     }
 
     pub fn allocate_segment(&self) -> u32 {

@@ -206,6 +206,11 @@ impl Snapshotter {
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
+    /// Has the next scrub begin early.
+    pub fn suspect_damage(&self) {
+        self.shared.suspect_damage();
+    }
+
     fn take_whole(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
         let shared = &self.shared;
         let number = shared.allocate_segment();
@@ -296,7 +301,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
     let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
     let trailer = segment::sealed_trailer(&opened, listed.len)?;
     let mut sums = seal::read_chunk_table(&opened, &trailer, listed.len)?;
-    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut buffer = seal::chunk_buffer(listed.len);
     let mut offset = (sums.len() * CHUNK_BYTES) as u64;
     while offset < listed.len {
         let want = (listed.len - offset).min(CHUNK_BYTES as u64) as usize;
@@ -330,7 +335,7 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
     }
     let file = dir.disk().open(&path, OpenMode::CreateNew);
     let file = file.map_err(|e| aborted(e, "create", &path))?;
-    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut buffer = seal::chunk_buffer(tail.end);
     let mut offset = 0;
     while offset < tail.end {
         let want = (tail.end - offset).min(CHUNK_BYTES as u64) as usize;
