@@ -61,8 +61,9 @@ pub mod client {
 /// What the simulator and tests see of the inside; it may change at any time.
 #[cfg(feature = "sim")]
 pub mod internals {
-    pub use crate::member::{Directory, Handle, Phase, Running};
+    pub use crate::member::{Directory, Handle, LifeError, Phase, Running};
     pub use crate::metrics::Metrics;
+    pub use crate::server::admin_server;
     pub use crate::settings::Settings;
     pub mod env {
         pub use crate::env::*;

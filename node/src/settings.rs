@@ -169,13 +169,23 @@ impl Settings {
             unread: true,
             ..error(format!("cannot be read: {why}"))
         })?;
-        let values = read(&bytes).map_err(|why| error(why.to_string()))?;
-        let hot = hot_over(&self.base, values).map_err(|why| error(why.to_string()))?;
+        self.parse(&bytes).map_err(error)
+    }
+
+    fn parse(&self, bytes: &[u8]) -> Result<InForce, String> {
+        let values = read(bytes).map_err(|why| why.to_string())?;
+        let hot = hot_over(&self.base, values).map_err(|why| why.to_string())?;
         Ok(InForce {
             hot,
-            digest: digest(&bytes),
+            digest: digest(bytes),
             problem: String::new(),
         })
+    }
+
+    /// Takes what a file holds that exists in a simulation only.
+    #[cfg(feature = "sim")]
+    pub fn take_file(&self, bytes: &[u8]) -> Result<(), String> {
+        self.parse(bytes).map(|new| self.take(new))
     }
 
     /// Tells those who do not ask.

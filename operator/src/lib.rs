@@ -6,7 +6,8 @@
 //! `reconcile` (the six calls), `platform` (effects). Must not know: the consensus core or the
 //! node; members are seen only through the API.
 //!
-//! Only what `quorate` uses is exported: the tests in `tests/` are modules of this crate.
+//! Only what `quorate` and the simulator use is exported: the tests in `tests/` are modules of
+//! this crate.
 
 mod certificates;
 mod crd;
@@ -23,6 +24,8 @@ mod record;
 mod requests;
 mod seen;
 mod settings;
+#[cfg(any(test, feature = "sim"))]
+pub mod sim;
 mod status;
 #[cfg(test)]
 #[path = "../tests/main.rs"]

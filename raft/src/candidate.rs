@@ -53,6 +53,7 @@ impl Campaign {
             vote: Some(common.id()),
         });
         common.timer.restart();
+        mark!("election: while joint", common.log.membership().is_joint());
         let request = Message::Vote {
             last: common.log.last(),
             transfer,
@@ -150,6 +151,10 @@ impl Campaign {
     }
 
     fn count(&mut self, from: MemberId, granted: bool) {
+        mark!(
+            "election: an answer arrives twice",
+            self.votes.contains_key(&from)
+        );
         self.votes.entry(from).or_insert(granted);
     }
 

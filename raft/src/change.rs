@@ -30,13 +30,16 @@ impl Leader {
         out: &mut Output,
     ) -> Result<(EntryId, Turn), ChangeError> {
         if let Some(transfer) = &self.transfer {
+            mark!("change: refused during a transfer");
             return Err(ChangeError::Transferring(transfer.to));
         }
         if !self.knows_commit(common) {
+            mark!("change: refused by a new leader");
             return Err(ChangeError::TermNotCommitted);
         }
         let (current, in_force) = (common.log.membership_index(), common.log.membership());
         if in_force.is_joint() || current > common.commit() {
+            mark!("change: refused while one is pending");
             return Err(ChangeError::Pending);
         }
         if expected != current {
@@ -68,6 +71,7 @@ impl Leader {
         for member in promoted.copied() {
             let matched = self.held_by(common, member);
             if matched.0.saturating_add(common.config.promote_lag_max) < commit.0 {
+                mark!("change: the learner is behind");
                 return Err(ChangeError::LearnerBehind {
                     member,
                     matched,
@@ -118,8 +122,10 @@ impl Leader {
         if alive >= needed {
             Ok(())
         } else if alive + unknown >= needed {
+            mark!("change: contact is not known yet");
             Err(ChangeError::ContactUnknown { alive, needed })
         } else {
+            mark!("change: would cost the quorum");
             Err(ChangeError::QuorumAtRisk { alive, needed })
         }
     }
@@ -163,6 +169,7 @@ impl Leader {
         if membership.is_voter(common.id()) {
             return Turn::Stay;
         }
+        mark!("change: the leader removed itself");
         self.name_successor(common, out);
         Turn::Follow(RoleChange::Removed)
     }
@@ -179,6 +186,10 @@ impl Leader {
             return Turn::Stay;
         }
         if membership.voters.contains(&common.id()) {
+            mark!(
+                "change: a new leader leaves joint",
+                common.log.membership_index() < self.term_start
+            );
             // The leave entry is in force at once and is not joint: it is appended only once (C2).
             let context = Arc::clone(&membership.leave_context);
             return self.append_membership(common, membership.left(), context, out);
@@ -189,6 +200,7 @@ impl Leader {
             .filter(|id| self.contact(common, **id) == Contact::Answers);
         let successor = alive.max_by_key(|id| self.held_by(common, **id)).copied();
         if let (None, Some(to)) = (&self.transfer, successor) {
+            mark!("change: an outgoing leader hands over");
             self.transfer = Some(Transfer::new(to));
             self.maybe_hand_over(common, to, out);
         }

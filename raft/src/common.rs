@@ -310,6 +310,7 @@ impl Common {
     /// Drops all of them: the leader that was asked no longer counts (E3).
     pub fn drop_forwarded(&mut self, out: &mut Output) {
         while let Some((read, _)) = self.forwarded.pop_first() {
+            mark!("read: its leader is gone");
             out.reads.push(ReadFloor {
                 read,
                 outcome: ReadOutcome::Dropped,
@@ -324,6 +325,7 @@ impl Common {
             *waited += 1;
             let keep = *waited < limit;
             if !keep {
+                mark!("read: its answer is lost");
                 out.reads.push(ReadFloor {
                     read: *read,
                     outcome: ReadOutcome::Dropped,

@@ -58,6 +58,7 @@ fn append(
         return;
     }
     if let Some(repair) = common.repair.filter(|repair| repair.state_is_lost) {
+        mark!("repair: entries before the state");
         return answer_repairing(common, from, repair, Need::HardState, out);
     }
     if let Some(ours) = common.log.term_at(prev.index)
@@ -74,6 +75,7 @@ fn append(
     }
     // Whatever is committed agrees, even where the log no longer reaches back to it (B5).
     if prev.index > common.commit() && !common.log.contains(prev) {
+        mark!("append: refused");
         // Skip over all that cannot agree: everything behind `prev`, and our terms newer than its.
         let limit = prev.index.previous().min(common.log.last().index);
         let hint = common.log.newest_before(limit, prev.term);
@@ -85,6 +87,7 @@ fn append(
         return;
     }
     let end = entries.last().map_or(prev.index, |entry| entry.id.index);
+    mark!("append: older than the commit index", end < common.commit());
     store(common, entries, out);
     // Below our commit index every leader's log equals ours (thesis §3.6.3).
     let last = end.max(common.commit());
@@ -150,6 +153,7 @@ fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
                 common.log.term_at(index),
                 common.term(),
             );
+            mark!("append: cuts the log");
             common.log.cut(index);
             cut = Some(index);
         }
@@ -161,6 +165,7 @@ fn store(common: &mut Common, entries: Vec<Entry>, out: &mut Output) {
     let rolled_back = cut.is_some_and(|from| before >= from);
     let index = common.log.membership_index();
     if rolled_back || index != before {
+        mark!("change: rolled back", rolled_back);
         // One that a cut removed and the new entries replaced was rolled back first.
         out.notices
             .push(Notice::MembershipChanged { index, rolled_back });
@@ -211,6 +216,7 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
 /// campaign tells the voters that their leader has agreed (A17).
 fn timeout_now(common: &Common, from: MemberId, out: &mut Output) -> Turn {
     if common.leader() != Some(from) {
+        mark!("transfer: from a former leader");
         common.ignore(from, "timeout-now: not from our leader", out);
         return Turn::Stay;
     }
@@ -261,6 +267,7 @@ pub(crate) fn install(
         let before = common.log.membership_index();
         let first_cut = common.log.base().index.next();
         if common.log.install(meta) {
+            mark!("snapshot: discards a conflicting log");
             out.notices.push(Notice::LogCut { from: first_cut });
         }
         common.restart_after(meta.last.index);
@@ -272,6 +279,7 @@ pub(crate) fn install(
             .push(Notice::SnapshotInstalled { last: meta.last });
         let index = common.log.membership_index();
         if index != before {
+            mark!("snapshot: brings a membership");
             out.notices.push(Notice::MembershipChanged {
                 index,
                 rolled_back: index < before,

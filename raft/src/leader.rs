@@ -113,12 +113,14 @@ impl Leader {
         out: &mut Output,
     ) -> Result<(EntryId, Turn), ProposeError> {
         if let Some(transfer) = &self.transfer {
+            mark!("proposal: refused during a transfer");
             return Err(ProposeError::Transferring(transfer.to));
         }
         let bytes: usize = commands.iter().map(|command| command.len()).sum();
         let tail = self.tail_bytes.saturating_add(bytes);
         // What is larger than the limit by itself still passes, alone.
         if self.tail_bytes > 0 && tail > common.config.uncommitted_bytes_max {
+            mark!("proposal: too much is uncommitted");
             return Err(ProposeError::TooMuchUncommitted);
         }
         let first = EntryId {
@@ -174,12 +176,20 @@ impl Leader {
         // Count only entries of our own term (Raft §5.4.2). In figure 8 an entry of an older term
         // sits on a majority and is still overwritten by a later leader (B1).
         if index <= common.commit() || index < self.term_start {
+            mark!(
+                "commit: an older term is not counted",
+                index > common.commit()
+            );
             return false;
         }
         assert!(
             common.log.term_at(index) == Some(common.term()),
             "committed {index} by counting, but it is of term {:?}",
             common.log.term_at(index),
+        );
+        mark!(
+            "commit: without the leader's disk",
+            index > common.log.durable()
         );
         common.commit_to(index);
         true
@@ -224,6 +234,7 @@ impl Leader {
     ) {
         let this_round = self.round;
         let Some(peer) = self.peers.get_mut(&from) else {
+            mark!("change: a removed member answers");
             common.ignore(from, "heartbeat answer: not a member", out);
             return;
         };

@@ -62,6 +62,9 @@
 #![allow(missing_docs, reason = "many names of the protocol say all there is")]
 extern crate alloc;
 
+#[macro_use]
+pub mod marks;
+
 mod candidate;
 mod change;
 mod common;

@@ -256,6 +256,10 @@ impl Log {
         let agrees = self.contains(meta.last);
         let cut = !agrees && self.last().index >= meta.last.index;
         if agrees {
+            mark!(
+                "snapshot: keeps a matching suffix",
+                self.last() != meta.last
+            );
             let dropped = meta.last.index.0 - self.base.index.0;
             self.entries
                 .drain(..usize::try_from(dropped).expect("fits in memory"));
@@ -294,6 +298,7 @@ impl Log {
     fn forget_writes_after(&mut self, keep: LogIndex) {
         self.durable = self.durable.min(keep);
         for write in &mut self.in_flight {
+            mark!("write: cut while in flight", write.up_to > keep);
             write.up_to = write.up_to.min(keep);
         }
     }
@@ -350,6 +355,10 @@ impl Log {
             self.durable = self.durable.max(write.up_to);
             hard_state = write.hard_state.or(hard_state);
         }
+        mark!(
+            "write: completes out of order",
+            self.in_flight.iter().any(|write| write.complete)
+        );
         Completed { hard_state }
     }
 

@@ -185,6 +185,7 @@ impl Progress {
             Flow::Snapshot => true,
         };
         if stale {
+            mark!("append: a stale refusal");
             return false;
         }
         // Back, never on: the answer may be to a question from before an earlier step back.

@@ -80,6 +80,10 @@ impl Leader {
     /// A round begins: all registered reads are part of it, once the commit index is known (E1).
     pub fn assign_waiting_reads(&mut self, common: &Common) {
         if !self.knows_commit(common) {
+            mark!(
+                "read: waits for the leader's term",
+                !self.reads.waiting.is_empty()
+            );
             return;
         }
         let (round, floor) = (self.round, common.commit());
@@ -110,6 +114,10 @@ impl Leader {
                 "floor {floor} > commit {}",
                 common.commit()
             );
+            mark!(
+                "read: confirmed while joint",
+                common.log.membership().is_joint()
+            );
             self.reads.confirming.pop_front();
             answer(common, read, Some(floor), out);
         }
@@ -124,6 +132,7 @@ impl Leader {
             .drain(..)
             .map(|confirming| confirming.read);
         for read in confirming.chain(self.reads.waiting.drain(..)) {
+            mark!("read: dropped by a deposed leader");
             answer(common, read, None, out);
         }
     }

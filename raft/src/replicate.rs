@@ -42,9 +42,14 @@ impl Leader {
             // With one entry: a peer that has no room for entries still answers empty appends, and
             // would be sent a whole window in vain.
             Flow::Probe { .. } => {
+                mark!("append: a probe is repeated");
                 send_next(common, to, peer, 1, out);
             }
             Flow::Replicate if peer.awaits_answers() => {
+                mark!(
+                    "append: a full window is lost",
+                    !peer.has_room(&common.config)
+                );
                 // What came before the lost appends may be trimmed: ask about the oldest we know
                 // then.
                 let index = peer.next.previous().max(common.log.base().index);
@@ -117,6 +122,7 @@ impl Leader {
                         self.replicate_or_ask(common, from, out);
                     }
                 } else if needs_snapshot {
+                    mark!("repair: needs a snapshot");
                     ask_for_snapshot(common, from, peer, commit, out);
                 } else if agree < last {
                     self.replicate(common, from, out);
@@ -137,6 +143,7 @@ impl Leader {
         if peer.flow != Flow::Snapshot {
             return;
         }
+        mark!("snapshot: the transfer failed", outcome.is_err());
         // Wait for its acknowledgement or for a heartbeat answer before asking: the snapshot may
         // still be on its way into the peer's state machine, or the peer may be gone.
         let held = outcome.map_or(peer.matched, |last| last.max(peer.matched));
@@ -207,6 +214,7 @@ fn sendable(common: &Common, to: MemberId) -> LogIndex {
         .log
         .membership_before()
         .is_some_and(|before| before.is_voter(to));
+    mark!("change: withheld from the demoted", voted);
     if voted { change.previous() } else { last }
 }
 
@@ -311,6 +319,7 @@ fn ask_for_snapshot(
     out: &mut Output,
 ) -> bool {
     if peer.is_silent(&common.config) {
+        mark!("snapshot: none for a silent peer");
         return false;
     }
     peer.await_snapshot();

@@ -26,6 +26,7 @@ impl Node {
             Message::PreVote { .. } | Message::PreVoteResponse { granted: true } => return true,
             Message::Vote { transfer, .. } if *term > ours && !transfer => {
                 if let Some(leader) = self.common.leader_in_contact() {
+                    mark!("election: refused for a leader in contact");
                     let why = Refusal::LeaderAlive(leader);
                     out.notices.push(Notice::VoteRefused {
                         candidate: *from,
@@ -67,6 +68,7 @@ impl Node {
         let from = envelope.from;
         let answer = match &envelope.message {
             Message::Vote { .. } => {
+                mark!("election: a request of an old term");
                 let why = Refusal::OldTerm;
                 out.notices.push(Notice::VoteRefused {
                     candidate: from,
@@ -129,6 +131,11 @@ impl Node {
             Role::Follower => {}
             Role::PreCandidate(_) | Role::Candidate(_) => self.common.timer.restart(),
             Role::Leader(leader) => {
+                mark!(
+                    "leader: deposed by a newer term",
+                    why == RoleChange::HigherTerm
+                );
+                mark!("leader: loses its quorum", why == RoleChange::QuorumLost);
                 leader.drop_reads(&self.common, out);
                 self.common.timer.restart();
             }
@@ -168,6 +175,10 @@ impl Node {
                 Turn::Stay
             }
             Turn::Ask(why) => {
+                mark!(
+                    "election: ends undecided",
+                    matches!(self.role, Role::Candidate(_))
+                );
                 let campaign = Campaign::ask(common, out);
                 let next = campaign.decide(common);
                 self.set_role(Role::PreCandidate(campaign), why, out);

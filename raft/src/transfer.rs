@@ -39,6 +39,7 @@ impl Leader {
             return Err(TransferError::AlreadyLeader);
         }
         if let Some(running) = &self.transfer {
+            mark!("transfer: one is running");
             return Err(TransferError::Running(running.to));
         }
         if !common.log.membership().voters.contains(&to) {
@@ -82,6 +83,7 @@ impl Leader {
     /// Goes on as before the transfer.
     pub fn abandon_transfer(&mut self, out: &mut Output) {
         if let Some(Transfer { to, .. }) = self.transfer.take() {
+            mark!("transfer: given up");
             out.notices.push(Notice::TransferAborted { to });
         }
     }

@@ -38,6 +38,14 @@ impl Common {
         } else {
             self.log_is_ahead(last)
         };
+        mark!(
+            "election: a pre-vote of an old term",
+            refusal == Some(Refusal::OldTerm)
+        );
+        mark!(
+            "election: a pre-vote under repair",
+            refusal == Some(Refusal::Repairing)
+        );
         // A refusal speaks of our own term, which a candidate that fell behind must learn (A11).
         let answer_term = if refusal.is_none() { term } else { self.term() };
         let answer = Message::PreVoteResponse {
@@ -61,6 +69,10 @@ impl Common {
             .or_else(|| self.log_is_ahead(last));
         match refusal {
             None => {
+                mark!(
+                    "election: a vote is repeated",
+                    self.hard_state.vote.is_some()
+                );
                 let vote = Some(candidate);
                 self.set_hard_state(HardState {
                     term: self.term(),
@@ -91,6 +103,10 @@ impl Common {
     /// and only between equal terms the length (A8).
     fn log_is_ahead(&self, theirs: EntryId) -> Option<Refusal> {
         let ours = self.log.last();
+        mark!(
+            "election: the longer log loses",
+            ours > theirs && ours.index < theirs.index
+        );
         (ours > theirs).then_some(Refusal::LogBehind { ours, theirs })
     }
 }

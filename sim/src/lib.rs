@@ -6,6 +6,7 @@
 //! one that fails simpler.
 
 pub mod core;
+pub mod marks;
 pub mod mixture;
 pub mod nodes;
 pub mod shrink;

@@ -1,6 +1,7 @@
 //! `cargo xtask sim`: runs seeds, or replays one.
 
 use clap::Parser;
+use quorate_sim::marks::Marks;
 use quorate_sim::mixture::Mixture;
 use quorate_sim::shrink::{Simpler, shrink};
 use quorate_sim::trace::Trace;
@@ -8,8 +9,12 @@ use quorate_sim::verdict::{Total, batch, keep_panics_quiet, verdict};
 use quorate_sim::violation::Violation;
 use quorate_sim::{core, nodes};
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How many events are shown of a history that failed.
 const TAIL_LINES: usize = 25;
@@ -26,7 +31,7 @@ struct Args {
     seed: Option<u64>,
     /// Run this many seeds.
     #[arg(long, default_value_t = 1000)]
-    seeds: u64,
+    seeds: usize,
     /// The first of them.
     #[arg(long, default_value_t = 1)]
     start: u64,
@@ -39,6 +44,15 @@ struct Args {
     /// Instead of clusters of the core, whole nodes with their clients.
     #[arg(long)]
     nodes: bool,
+    /// Run every Nth seed from the first on. Of whole nodes, multiples of 25 have the operator.
+    #[arg(long, value_name = "N", default_value = "1", conflicts_with = "seed")]
+    every: NonZeroUsize,
+    /// Add to this file how many histories have reached each marked branch.
+    #[arg(long, value_name = "FILE", conflicts_with = "seed")]
+    marks: Option<PathBuf>,
+    /// Fail unless every mark in that file has been reached so often.
+    #[arg(long, value_name = "N", requires = "marks")]
+    marks_min: Option<u64>,
     /// Threads; all cores by default. The result does not depend on it.
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
@@ -65,7 +79,8 @@ impl Args {
             word.parse::<u64>().ok()
         });
         let listed = listed.filter(|_| self.regression);
-        listed.chain(self.start..self.start + self.seeds).collect()
+        let fresh = (self.start..=u64::MAX).step_by(self.every.get());
+        listed.chain(fresh.take(self.seeds)).collect()
     }
 }
 
@@ -90,7 +105,7 @@ fn main() -> ExitCode {
 fn histories<M: Mixture>(args: &Args) -> Result<bool, String> {
     match args.seed {
         Some(seed) => one::<M>(seed, args),
-        None => Ok(many::<M>(args)),
+        None => many::<M>(args),
     }
 }
 
@@ -152,10 +167,14 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
     (work(), begin.elapsed().as_secs_f64())
 }
 
-fn many<M: Mixture>(args: &Args) -> bool {
+fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     let jobs = args.jobs();
+    println!("sim: the first fresh seed is {}", args.start);
     let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
     for (options, violation) in &batch.failed {
+        println!("seed {}: {violation}", options.seed());
+    }
+    if let Some((options, violation)) = batch.failed.first() {
         report(options, violation);
     }
     let (seeds, total) = (batch.seeds, &batch.total);
@@ -168,5 +187,25 @@ fn many<M: Mixture>(args: &Args) -> bool {
         total.events() as f64 / seconds,
     );
     println!("     {total:?}");
-    batch.failed.is_empty()
+    Ok(add_marks(batch.marks, args)? && batch.failed.is_empty())
+}
+
+/// Adds the marks of this run to the file, names the rare ones, and returns whether that will do.
+fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
+    let Some(path) = &args.marks else {
+        return Ok(true);
+    };
+    let failed = |why: &dyn std::fmt::Display| format!("--marks {}: {why}", path.display());
+    if path.exists() {
+        let earlier = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
+        marks
+            .add_printed(&earlier)
+            .map_err(|error| failed(&error))?;
+    }
+    std::fs::write(path, marks.to_string()).map_err(|error| failed(&error))?;
+    let count_min = args.marks_min.unwrap_or(1);
+    let rare = marks.below(count_min);
+    let (all, few) = (marks.count(), rare.count());
+    print!("marks: {few} of {all} were reached by fewer than {count_min} histories so far\n{rare}");
+    Ok(few == 0 || args.marks_min.is_none())
 }

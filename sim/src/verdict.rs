@@ -4,6 +4,7 @@
 //! happened. Seeds share nothing, so they run on several threads, and in whatever order they end,
 //! the totals are the same.
 
+use crate::marks::Marks;
 use crate::mixture::Mixture;
 use crate::trace::Trace;
 use crate::violation::Violation;
@@ -15,9 +16,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Of so many seeds, one runs twice and must give the same history.
-const SAMPLE: u64 = 100;
+const SAMPLE: u64 = 101;
 /// After so many failures a batch ends.
-const FAILURES_MAX: usize = 5;
+const FAILURES_MAX: usize = 20;
 
 thread_local! {
     /// Where this thread panicked last.
@@ -66,6 +67,8 @@ pub struct Batch<M: Mixture> {
     pub seeds: usize,
     /// What happened in those that ended well. Its hash stands for all of them.
     pub total: M::Summary,
+    /// The marked branches that they have reached.
+    pub marks: Marks,
     /// Those that did not, by seed.
     pub failed: Vec<(M, Violation)>,
 }
@@ -76,44 +79,32 @@ pub fn batch<M: Mixture>(
     mixture: &(impl Fn(u64) -> M + Sync),
     jobs: NonZeroUsize,
 ) -> Batch<M> {
-    let mut batch = Batch::<M> {
+    let next = AtomicUsize::new(0);
+    let batch = Mutex::new(Batch::<M> {
         seeds: 0,
         total: M::Summary::default(),
+        marks: Marks::default(),
         failed: Vec::new(),
-    };
-    for (seed, ended) in on_seeds(seeds, &|seed| checked(&mixture(seed)), jobs) {
-        batch.seeds += 1;
-        match ended {
-            Ok(summary) => batch.total.add(&summary),
-            Err(violation) => batch.failed.push((mixture(seed), violation)),
-        }
-    }
-    batch
-}
-
-/// Runs many seeds on `jobs` threads, and answers how each has ended, in their order. Ends early
-/// after a few failures.
-pub fn on_seeds<T: Send>(
-    seeds: &[u64],
-    run: &(impl Fn(u64) -> Result<T, Violation> + Sync),
-    jobs: NonZeroUsize,
-) -> Vec<(u64, Result<T, Violation>)> {
-    let (next, failures) = (AtomicUsize::new(0), AtomicUsize::new(0));
-    let all = Mutex::new(Vec::new());
-    on_threads(jobs, || {
-        let mut own = Vec::new();
-        while failures.load(Ordering::Relaxed) < FAILURES_MAX
-            && let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed))
-        {
-            let ended = run(*seed);
-            failures.fetch_add(usize::from(ended.is_err()), Ordering::Relaxed);
-            own.push((*seed, ended));
-        }
-        all.lock().expect("no worker panics").append(&mut own);
     });
-    let mut all = all.into_inner().expect("no worker panics");
-    all.sort_by_key(|(seed, _)| *seed);
-    all
+    on_threads(jobs, || {
+        while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let mixture = mixture(*seed);
+            let ended = checked(&mixture);
+            let mut batch = batch.lock().expect("no worker panics");
+            batch.seeds += 1;
+            batch.marks.count_history();
+            match ended {
+                Ok(summary) => batch.total.add(&summary),
+                Err(violation) => batch.failed.push((mixture, violation)),
+            }
+            if batch.failed.len() >= FAILURES_MAX {
+                return;
+            }
+        }
+    });
+    let mut batch = batch.into_inner().expect("no worker panics");
+    batch.failed.sort_by_key(|(mixture, _)| mixture.seed());
+    batch
 }
 
 fn on_threads(jobs: NonZeroUsize, work: impl Fn() + Sync) {

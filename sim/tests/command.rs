@@ -32,7 +32,7 @@ fn a_traced_seed_prints_the_same_bytes_twice() {
 
 #[test]
 fn totals_and_digest_do_not_depend_on_the_number_of_threads() {
-    // The first line tells the rate.
+    // An earlier line tells the rate.
     let totals = |jobs| {
         let output = sim(&["--seeds", "30", "--jobs", jobs]);
         let text = String::from_utf8(output.stdout).unwrap();
@@ -70,4 +70,18 @@ fn a_failure_is_shrunk_to_what_it_needs() {
     let smallest = simpler.of(options).unwrap();
     assert!(smallest.ticks <= 5, "{} ticks", smallest.ticks);
     assert_eq!(verdict(&smallest, &mut Trace::Off), Err(violation));
+}
+
+#[test]
+fn marks_add_up_over_runs_and_rare_ones_fail_the_last() {
+    let file = format!("{}/marks.txt", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::write(&file, "     500 repair: ends\n").unwrap();
+    let output = sim(&["--seeds", "10", "--marks", &file, "--marks-min", "1"]);
+    let rare = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{rare}");
+    assert!(rare.contains(" 0 operator: a join fails"), "{rare}");
+    assert!(!rare.contains("repair: ends"), "it was reached before");
+    assert!(!rare.contains("append: refused"), "it was reached now");
+    let counts = std::fs::read_to_string(&file).unwrap();
+    assert!(counts.contains(" 500 repair: ends"), "{counts}");
 }

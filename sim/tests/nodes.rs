@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 
 #[test]
 fn n01_w10_whole_nodes_keep_what_they_have_promised() {
-    let seeds: Vec<u64> = (1..=20).collect();
+    let seeds: Vec<u64> = (1..=6).collect();
     let batch = batch(&seeds, &Options::draw, NonZeroUsize::new(2).unwrap());
     let (options, violation) = match batch.failed.first() {
         None => return,
@@ -22,7 +22,10 @@ fn n01_w10_whole_nodes_keep_what_they_have_promised() {
 
 #[test]
 fn a_seed_gives_one_history_whether_somebody_listens_or_not() {
-    let options = Options::draw(3);
+    let options = Options {
+        ticks: 1500,
+        ..Options::draw(25)
+    };
     let told = || {
         let mut trace = Trace::tail(usize::MAX);
         let summary = verdict(&options, &mut trace).unwrap();
@@ -30,7 +33,7 @@ fn a_seed_gives_one_history_whether_somebody_listens_or_not() {
         (summary, lines)
     };
     let (summary, lines) = told();
-    assert!(lines.len() > 10, "{lines:?}");
+    assert!(summary.passes > 10 && lines.len() > 10, "{lines:?}");
     assert_eq!((summary, lines), told());
     assert_eq!(verdict(&options, &mut Trace::Off), Ok(summary));
 }

@@ -14,7 +14,8 @@ pub fn test() -> Result<()> {
         shell::run("cargo", &args)
     })?;
     stage("simulator, regression seeds", || {
-        simulate(&["--regression", "--seeds", "200"])
+        simulate(&["--regression", "--seeds", "200"])?;
+        simulate(&["--nodes", "--regression", "--seeds", "100"])
     })
 }
 

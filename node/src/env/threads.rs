@@ -55,6 +55,17 @@ impl Thread {
     }
 }
 
+/// Does long work beside the task that awaits it. `None`: the runtime is shutting down.
+pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    #[cfg(feature = "sim")]
+    if simulated::scheduler().is_some() {
+        let (result, done) = oneshot::channel();
+        spawn("offloaded", move || drop(result.send(work()))).ok()?;
+        return done.await.ok();
+    }
+    tokio::task::spawn_blocking(work).await.ok()
+}
+
 pub fn sleep(duration: Duration) {
     #[cfg(feature = "sim")]
     if let Some(scheduler) = simulated::scheduler() {

@@ -2,14 +2,13 @@
 //!
 //! Must not know: sockets, what a change of the membership takes.
 
-use super::context::Context;
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
-    RequestError, Shortage, Standing, Status, Terms,
+    RequestError, Service, Shortage, Standing, Status, Terms,
 };
-use crate::tls::Port;
+use crate::tls::{Port, Ports};
 use quorate_api::admin::v1 as pb;
-use quorate_api::admin::v1::admin_server::Admin;
+use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
 use quorate_api::admin::v1::change_response::Outcome;
 use std::sync::Arc;
 use tonic::{Code, Request, Response};
@@ -17,7 +16,16 @@ use uuid::Uuid;
 
 type Answer<T> = Result<Response<T>, tonic::Status>;
 
-pub(super) struct AdminService(pub(super) Arc<Context>);
+pub struct AdminService {
+    service: Arc<Service>,
+    name: String,
+    tls: Ports,
+}
+
+/// Serves gRPC requests that carry their [`Client`] as an extension.
+pub fn admin_server(service: Arc<Service>, name: String, tls: Ports) -> AdminServer<AdminService> {
+    AdminServer::new(AdminService { service, name, tls })
+}
 
 fn call<T>(request: &Request<T>) -> Call<'_> {
     let client = request.extensions().get::<Client>();
@@ -29,7 +37,7 @@ fn call<T>(request: &Request<T>) -> Call<'_> {
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn identity(&self, _: Request<pb::IdentityRequest>) -> Answer<pb::IdentityResponse> {
-        Ok(Response::new(identity(&self.0)))
+        Ok(Response::new(identity(self)))
     }
 
     async fn membership(
@@ -39,7 +47,7 @@ impl Admin for AdminService {
         let linearizable = !request.get_ref().local;
         let view = call(&request).membership(linearizable).await;
         let view = view.map_err(failed)?;
-        Ok(Response::new(membership(&self.0, &view)))
+        Ok(Response::new(membership(self, &view)))
     }
 
     async fn bootstrap(
@@ -53,7 +61,7 @@ impl Admin for AdminService {
             peer_urls: asked.peer_urls.clone(),
         };
         let already = call(&request).bootstrap(bootstrap).await.map_err(failed)?;
-        let member = self.0.service.member();
+        let member = self.service.member();
         Ok(Response::new(pb::BootstrapResponse {
             already,
             cluster_id: member.cluster_id,
@@ -221,8 +229,8 @@ fn call_error(error: AdminError) -> tonic::Status {
     }
 }
 
-fn identity(context: &Context) -> pb::IdentityResponse {
-    let service = &context.service;
+fn identity(admin: &AdminService) -> pb::IdentityResponse {
+    let service = &admin.service;
     let member = service.member();
     let state = match member.phase {
         Phase::Unjoined => pb::State::Unjoined,
@@ -233,8 +241,8 @@ fn identity(context: &Context) -> pb::IdentityResponse {
         Phase::Fenced => pb::State::Fenced,
     };
     // What is asked for may have changed a moment ago.
-    context.settings.refresh();
-    let settings = context.settings.in_force();
+    service.settings().refresh();
+    let settings = service.settings().in_force();
     pb::IdentityResponse {
         state: state.into(),
         cluster_uuid: member.cluster_uuid.map(hyphenated).unwrap_or_default(),
@@ -247,9 +255,9 @@ fn identity(context: &Context) -> pb::IdentityResponse {
         config_problem: settings.problem.clone(),
         pid: std::process::id(),
         cluster_id: member.cluster_id,
-        name: context.config.name.clone(),
+        name: admin.name.clone(),
         detail: service.trouble(),
-        certificates: context.tls.all().map(certificate).collect(),
+        certificates: admin.tls.all().map(certificate).collect(),
         last_log_term: member.last_term,
         last_log_index: member.last,
         commit: member.commit,
@@ -283,11 +291,11 @@ fn certificate(port: &Port) -> pb::PortCertificate {
     }
 }
 
-fn membership(context: &Context, view: &MembershipView) -> pb::MembershipResponse {
-    let standing = context.service.standing();
+fn membership(admin: &AdminService, view: &MembershipView) -> pb::MembershipResponse {
+    let standing = admin.service.standing();
     let own = &standing.member;
     let members = view.members.iter().map(|member| {
-        let health = context.service.health_of(view, member.id);
+        let health = admin.service.health_of(view, member.id);
         let role = if member.learner {
             pb::Role::Learner
         } else {

@@ -5,13 +5,12 @@
 //! closed it.
 //! Must not know: what the service does.
 
-use super::admin::AdminService;
+use super::admin::admin_server;
 use super::context::Context;
 use super::seats::{Seat, Seats};
 use super::secure::{self, Accepted};
 use crate::service::Client;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use quorate_api::admin::v1::admin_server::AdminServer;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -38,8 +37,9 @@ pub(super) async fn serve(
     };
     let (ready, accepted) = mpsc::channel(CONNECTIONS_MAX);
     let accepting = accept(&context, listener, ready, &shutdown);
+    let (name, tls) = (context.config.name.clone(), context.tls.clone());
     let serving = tonic::transport::Server::builder()
-        .add_service(AdminServer::new(AdminService(Arc::clone(&context))))
+        .add_service(admin_server(Arc::clone(&context.service), name, tls))
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), shutdown.cancelled());
     let ((), served) = tokio::join!(accepting, serving);
     if let Err(error) = served {

@@ -41,6 +41,7 @@ mod txn_wire;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
 use crate::tls::{self, Port};
+pub use admin::admin_server;
 use connection::{Connection, Open};
 pub use context::{Config, Context};
 use seats::{Seat, Seats};

@@ -34,6 +34,7 @@ pub use crate::member::{
 };
 
 use crate::config::NodeConfig;
+use crate::env::threads::offload;
 use crate::env::{Clock, within};
 use crate::kv::{Caller, Reader};
 use crate::member::Handle;
@@ -48,7 +49,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 /// Threads for answers that are long to make (large lists, hashes), per serving thread.
 pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
@@ -228,7 +228,7 @@ impl Client {
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
         let turn = Arc::clone(&self.long_answers).acquire_owned().await;
-        let done = spawn_blocking(move || {
+        let done = offload(move || {
             // Kept to the end of the work, even if the client no longer waits for it.
             let _turn = turn;
             work()

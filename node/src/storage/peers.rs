@@ -10,7 +10,7 @@ use super::twin::{self, Found, Small, Twin};
 use crate::codec::codec;
 use crate::env::{Disk, OpenMode};
 use crate::peer::{PeerLife, PeerStart};
-use quorate_raft::MemberId;
+use quorate_raft::{MemberId, mark};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -68,6 +68,7 @@ pub fn decide(seen: Option<&PeerLife>, claimed: &PeerLife) -> PeerDecision {
         return PeerDecision::Unseen;
     };
     if seen.directory != claimed.directory {
+        mark!("peer: has another directory");
         return PeerDecision::Refuse(PeerRefusal::OtherDirectory);
     }
     let (seen, claimed) = (seen.start, claimed.start);
@@ -77,6 +78,7 @@ pub fn decide(seen: Option<&PeerLife>, claimed: &PeerLife) -> PeerDecision {
             claimed: claimed.incarnation,
         }),
         std::cmp::Ordering::Equal if claimed.boot_nonce != seen.boot_nonce => {
+            mark!("peer: runs on a copy");
             PeerDecision::Refuse(PeerRefusal::CopiedDirectory { seen })
         }
         std::cmp::Ordering::Equal => PeerDecision::Accept,

@@ -201,9 +201,7 @@ fn receive_all(
     let installed = incoming.install(beat)?;
     write(writer, &SnapshotMessage::End { last: installed })?;
     if installed < last {
-        return Err(TransferError::Protocol(
-            "it was not installed: nothing in it is new",
-        ));
+        return Err(TransferError::Protocol("it was not installed"));
     }
     Ok(installed)
 }

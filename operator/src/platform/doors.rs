@@ -1,9 +1,24 @@
-//! Where time and randomness enter the operator: the planner receives both as values.
+//! Where time, randomness and connections to members enter a pass: the planner receives values.
+//! The simulator stands in for all three.
+
+use std::time::Duration;
+
+use tonic::Status;
+use tonic::body::Body;
+use tonic::transport::Channel;
+use tower::ServiceExt as _;
+use tower::util::BoxCloneSyncService;
 
 use crate::ids::{ClusterUuid, MemberId, UnixMs};
 use crate::observed::Entropy;
 
+/// Carries gRPC calls to one member.
+pub type Connection = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
 pub(crate) fn now() -> UnixMs {
+    if let Some(doors) = simulated::doors() {
+        return UnixMs(doors.unix_ms());
+    }
     #[expect(
         clippy::disallowed_methods,
         reason = "the platform is where time enters the operator"
@@ -15,15 +30,76 @@ pub(crate) fn now() -> UnixMs {
     UnixMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
+/// `None` when the work takes longer.
+pub(super) async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let timer = match simulated::doors() {
+        Some(doors) => doors.timer(limit),
+        None => Box::pin(tokio::time::sleep(limit)),
+    };
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = timer => None,
+    }
+}
+
+pub(super) fn connect(
+    url: &str,
+    channel: impl FnOnce() -> Result<Channel, Status>,
+) -> Result<Connection, Status> {
+    if let Some(doors) = simulated::doors() {
+        return Ok(doors.connect(url));
+    }
+    let channel = channel()?.map_err(|error| Status::from_error(Box::new(error)));
+    Ok(Connection::new(channel))
+}
+
 pub(super) fn entropy() -> Entropy {
+    let uuid = || match simulated::doors() {
+        Some(doors) => uuid::Uuid::from_u64_pair(doors.random(), doors.random()),
+        None => uuid::Uuid::new_v4(),
+    };
     let number = || {
-        let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+        let (high, low) = uuid().as_u64_pair();
         // The version and variant bits are constant; mixing the halves hides them.
         (high ^ low.rotate_left(32)).max(1)
     };
     Entropy {
         member_id: MemberId(number()),
-        cluster_uuid: ClusterUuid(uuid::Uuid::new_v4()),
+        cluster_uuid: ClusterUuid(uuid()),
         operation_id: number(),
+    }
+}
+
+pub(crate) mod simulated {
+    use std::cell::RefCell;
+    use std::pin::Pin;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    /// What a simulator puts behind the doors.
+    pub trait Doors: Send + Sync {
+        /// The time of day.
+        fn unix_ms(&self) -> i64;
+        /// Ends after so long.
+        fn timer(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+        /// The next number drawn from the seed.
+        fn random(&self) -> u64;
+        /// The admin service at this URL.
+        fn connect(&self, url: &str) -> super::Connection;
+    }
+
+    thread_local! {
+        static DOORS: RefCell<Option<Arc<dyn Doors>>> = const { RefCell::new(None) };
+    }
+
+    /// From now on passes on this thread use these doors; `None`: the real ones.
+    #[cfg(any(test, feature = "sim"))]
+    pub fn install(doors: Option<Arc<dyn Doors>>) {
+        DOORS.set(doors);
+    }
+
+    pub(super) fn doors() -> Option<Arc<dyn Doors>> {
+        DOORS.with_borrow(Clone::clone)
     }
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_client::AdminClient;
 use quorate_api::admin::v1::change_response::Outcome;
 use quorate_api::tls::certificate::utc;
 use quorate_api::tls::{Certificate, ClientTls, Material, files, reason};
-use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -20,9 +20,9 @@ use crate::observed::{
     LogEnd, MemberView, MembershipView, NodeState, NodeView, PortCertificate, Refusing, Role, Seen,
     SettingsView, Shortage,
 };
-use crate::platform::doors::now;
+use crate::platform::doors::{self, Connection, now};
 
-pub(super) type Client = AdminClient<Channel>;
+pub(super) type Client = AdminClient<Connection>;
 
 /// Who a node is: answered from memory, so that silence means trouble.
 pub(super) const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -81,7 +81,7 @@ pub(super) enum Security {
 pub(super) struct Members<A> {
     pub addresses: A,
     /// By URL: a slot that has moved gets another connection.
-    channels: BTreeMap<String, Channel>,
+    channels: BTreeMap<String, Connection>,
     security: Security,
 }
 
@@ -131,28 +131,30 @@ impl<A: Addresses> Members<A> {
             .addresses
             .admin_url(slot)
             .ok_or_else(|| Status::unavailable("it has no address yet"))?;
-        if !self.channels.contains_key(&url) {
-            let endpoint = Endpoint::from_shared(url.clone())
-                .map_err(|error| Status::internal(format!("{url} is no address: {error}")))?;
-            let endpoint = endpoint.connect_timeout(IDENTITY_TIMEOUT).tcp_nodelay(true);
-            let channel = match &self.security {
-                Security::Plain => endpoint.connect_lazy(),
-                Security::Encrypted { material, .. } => {
-                    let material = Material {
-                        server_name: self.addresses.server_name(slot),
-                        ..Material::clone(material)
-                    };
-                    let tls = ClientTls::new(&material);
-                    let tls = tls.map_err(|error| Status::unavailable(error.to_string()))?;
-                    tls.connect_lazy(&endpoint)
-                }
-                Security::Missing(why) => return Err(Status::unavailable(why.clone())),
-            };
-            self.channels.insert(url.clone(), channel);
+        if let Some(connection) = self.channels.get(&url) {
+            return Ok(AdminClient::new(connection.clone()));
         }
-        match self.channels.get(&url) {
-            Some(channel) => Ok(AdminClient::new(channel.clone())),
-            None => Err(Status::internal("a connection was lost")),
+        let connection = doors::connect(&url, || self.channel(slot, &url))?;
+        self.channels.insert(url, connection.clone());
+        Ok(AdminClient::new(connection))
+    }
+
+    fn channel(&self, slot: Slot, url: &str) -> Result<Channel, Status> {
+        let endpoint = Endpoint::from_shared(url.to_owned())
+            .map_err(|error| Status::internal(format!("{url} is no address: {error}")))?;
+        let endpoint = endpoint.connect_timeout(IDENTITY_TIMEOUT).tcp_nodelay(true);
+        match &self.security {
+            Security::Plain => Ok(endpoint.connect_lazy()),
+            Security::Encrypted { material, .. } => {
+                let material = Material {
+                    server_name: self.addresses.server_name(slot),
+                    ..Material::clone(material)
+                };
+                let tls = ClientTls::new(&material);
+                let tls = tls.map_err(|error| Status::unavailable(error.to_string()))?;
+                Ok(tls.connect_lazy(&endpoint))
+            }
+            Security::Missing(why) => Err(Status::unavailable(why.clone())),
         }
     }
 
@@ -172,23 +174,15 @@ impl<A: Addresses> Members<A> {
 
     /// Asks the nodes in these slots who they are, all at once.
     pub async fn identities(&mut self, slots: &[Slot]) -> BTreeMap<Slot, Seen<Answer>> {
-        let mut asked = tokio::task::JoinSet::new();
+        let mut asked = Vec::new();
         for slot in slots {
-            let (slot, client) = (*slot, self.client(*slot));
-            asked.spawn(async move {
-                match client {
-                    Ok(client) => (slot, identity(client).await),
-                    Err(status) => (slot, Err(status)),
-                }
-            });
+            let client = self.client(*slot);
+            asked.push(async move { identity(client?).await });
         }
-        let mut answers = BTreeMap::new();
-        while let Some(answer) = asked.join_next().await {
-            let (slot, answer) = answer.expect("asking a node does not panic");
-            let silent = |status: Status| Seen::Unknown(why(&status, &self.security));
-            answers.insert(slot, answer.map_or_else(silent, Seen::Known));
-        }
-        answers
+        let answers = join_all(asked).await.into_iter();
+        let silent = |status: Status| Seen::Unknown(why(&status, &self.security));
+        let answers = answers.map(|answer| answer.map_or_else(silent, Seen::Known));
+        slots.iter().copied().zip(answers).collect()
     }
 
     /// The membership by a linearizable read, from the first of these slots that can tell.
@@ -213,9 +207,9 @@ async fn limited<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match timeout(limit, call).await {
-        Ok(answer) => answer.map(Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded(format!(
+    match doors::within(limit, call).await {
+        Some(answer) => answer.map(Response::into_inner),
+        None => Err(Status::deadline_exceeded(format!(
             "no answer within {limit:?}"
         ))),
     }

@@ -10,11 +10,7 @@ use super::sets::{Around, apply_cluster, edit};
 
 /// Changes an object as somebody with kubectl does.
 fn meddle(around: &Around, resource: &str, name: &str, change: &Value) {
-    let mut store = around.api.store();
-    let path = format!("{}/{name}", collection(resource));
-    let mut object = store.objects[&path].clone();
-    super::api::merge(&mut object, change);
-    store.put(&path, object);
+    around.api.store().edit(resource, name, change);
 }
 
 fn labels(around: &Around, resource: &str, name: &str) -> Value {

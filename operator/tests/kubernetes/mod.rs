@@ -1,7 +1,8 @@
 //! The Kubernetes platform from outside: what it renders, and real passes against an API server in
 //! this process.
 
-mod api;
+use crate::sim::api;
+
 mod certificates;
 mod clocks;
 mod hazards;

@@ -1,7 +1,7 @@
 //! One simulated member: the real Raft core, its store, and the driver between them.
 //!
-//! The driver does what `node::replica` does, in the order that `Output` prescribes. It decides
-//! nothing about faults; the world calls it and carries its messages.
+//! The driver is the least that the contract of `Output` asks for, not the one that ships. It
+//! decides nothing about faults; the world calls it and carries its messages.
 
 use crate::core::machine::Machine;
 use crate::core::options::{ELECTION_TICKS, Options};

@@ -1,6 +1,6 @@
 //! Snapshots: when a member takes one, how it travels, and how it replaces a log.
 //!
-//! The driver's part, as `node::replica` has it: data durable first, then the log's new base, then
+//! The order is the one that the core asks for: data durable first, then the log's new base, then
 //! the core.
 
 use crate::core::machine::Machine;

@@ -272,6 +272,9 @@ impl<'t> World<'t> {
             .is_some_and(|host| host.life == life);
         if alive {
             self.push(period, Event::Tick { member, life });
+            if let Some(running) = &self.hosts[&member].running {
+                self.checks.tick(member, running)?;
+            }
         }
         self.with(member, life, |running| running.node.tick(&mut running.out))?;
         self.checks.matches_are_durable(member, &self.hosts)
@@ -283,9 +286,15 @@ impl<'t> World<'t> {
         }
         self.log(|| trace::message(&envelope));
         self.checks.heartbeat_answered(&envelope);
-        self.with_now(envelope.to, |running| {
-            running.node.step(envelope, &mut running.out)
-        })
+        let to = envelope.to;
+        if let Some(running) = self
+            .hosts
+            .get_mut(&to)
+            .and_then(|host| host.running.as_mut())
+        {
+            self.checks.step(envelope, running)?;
+        }
+        self.carry_out(to)
     }
 
     pub(crate) fn sync(&mut self, member: MemberId, life: u64) -> Result<(), Violation> {

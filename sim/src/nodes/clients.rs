@@ -3,104 +3,99 @@
 //!
 //! Must not know: what goes wrong.
 
-use super::history::{Answer, Call, Entry, Picture, Request};
+use super::history::{Answer, Call, Entry, Keys, Request};
 use super::machine::Machine;
 use super::options::Options;
-use super::threads::Threads;
+use super::world::{Stage, World};
 use bytes::Bytes;
 use quorate_node::client::{Client, Terms};
+use quorate_node::internals::env::Rng;
 use quorate_node::internals::env::sim::Tape;
 use quorate_node::internals::env::threads::sleep;
-use quorate_node::internals::env::within;
 use quorate_node::internals::kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, Put, RangeRequest, RangeResult,
     Revision, Txn, TxnOp,
 };
 use quorate_node::internals::service::{self, Code, Status, errors};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// All keys that clients use.
 const ALL: Interval = Interval::From(Bytes::from_static(b"k"));
-/// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
 
-/// All calls so far, of all clients.
-#[derive(Default)]
-pub struct Diary {
-    calls: Mutex<Vec<Call>>,
-    /// Nobody begins another one.
-    pub is_over: AtomicBool,
-    /// Clients that have not ended.
-    pub living: AtomicUsize,
-}
-
-impl Diary {
-    pub fn calls(&self) -> Vec<Call> {
-        let calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
-        calls.clone()
+pub fn start(world: &Arc<World>) {
+    for number in 0..world.options.clients {
+        world.spawn(move |world, tape| run(world, number, tape));
     }
-
-    fn note(&self, call: Call) {
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
-        calls.push(call);
+    if world.options.transfers_ms > 0 {
+        world.spawn(move_leaders);
     }
 }
 
-/// Makes requests until the diary is closed.
-pub fn live(
-    number: u64,
-    (machines, threads): (&[Arc<Machine>], &Threads),
-    options: &Options,
-    diary: &Diary,
-    mut tape: Tape,
-) {
+fn run(world: &World, number: u64, tape: &mut Tape) {
+    let options = &world.options;
     // What it believes of the keys, for writes on a condition.
-    let mut seen = Picture::new();
-    let mut machine = number as usize % machines.len();
+    let mut seen = Keys::new();
+    let (mut machine, mut intent) = (world.any_machine(tape), tape.next_u64());
+    // Values are large until all clients together have filled a sixteenth of a disk.
+    let mut room = (options.disk_mib << 20) / 16 / options.clients;
     for count in 0.. {
-        sleep(Duration::from_micros(
-            tape.below(1000 * options.pause_ms + 1),
-        ));
-        if diary.is_over.load(Ordering::Relaxed) {
-            diary.living.fetch_sub(1, Ordering::Relaxed);
+        // Bursts without a pause make requests overlap and share batches.
+        let pause_us = if tape.chance(500) {
+            1
+        } else {
+            1000 * options.pause_ms
+        };
+        sleep(Duration::from_micros(tape.below(pause_us)));
+        if world.stage() == Stage::Quiet {
             return;
         }
-        if tape.chance(100) {
-            machine = tape.below(machines.len() as u64) as usize;
+        let padding = options.value_bytes.min(room);
+        let value = format!("{number}-{count}+{padding}");
+        let request = draw(&mut Tape::new(intent), options, &seen, value);
+        room = room.saturating_sub(padding * request.written().len() as u64);
+        let answer = call(world, machine, request);
+        if !answer.is_success() || tape.chance(200) {
+            machine = world.any_machine(tape);
         }
-        let request = draw(&mut tape, options, &seen, format!("{number}-{count}"));
-        let began_ns = threads.now_ns();
-        let answer = ask(&machines[machine], request.clone());
-        if let Answer::Read { picture, .. } = &answer {
-            seen.clone_from(picture);
+        // What has failed is often tried again, under a value that tells the two attempts apart.
+        if answer.is_success() || tape.chance(500) {
+            intent = tape.next_u64();
         }
-        if matches!(answer, Answer::Refused(_) | Answer::Unknown(_)) {
-            machine = (machine + 1) % machines.len();
+        if let Answer::Read { state, .. } = answer {
+            seen = state;
         }
-        let ended_ns = threads.now_ns();
-        diary.note(Call {
-            began_ns,
-            ended_ns,
-            request,
-            answer,
+    }
+}
+
+fn move_leaders(world: &World, tape: &mut Tape) {
+    while world.pause(tape, world.options.transfers_ms) {
+        // It may not lead, or have nobody to take over.
+        world.any_machine(tape).ask(|client| async move {
+            client
+                .call(Terms::default())
+                .transfer_leader(None)
+                .await
+                .is_ok()
         });
     }
 }
 
-fn draw(tape: &mut Tape, options: &Options, seen: &Picture, mut value: String) -> Request {
+fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Request {
     let key = format!("k{}", tape.below(options.keys));
-    value.extend(std::iter::repeat_n('.', options.value_bytes as usize));
-    let newest = seen.values().map(|entry| entry.modified).max();
+    let newest = seen.values().map(|entry| entry.modified).max().unwrap_or(0);
+    let earlier = tape.between(0, newest.cast_unsigned()).cast_signed();
+    let at = if tape.chance(300) { earlier } else { 0 };
     match tape.below(10) {
         0..3 => Request::Put {
             keys: vec![key],
             value,
+            reading: 0,
         },
         3 => Request::Put {
             keys: (0..options.keys).map(|key| format!("k{key}")).collect(),
             value,
+            reading: at,
         },
         4 => Request::Delete {
             key: Some(key).filter(|_| tape.chance(800)),
@@ -111,24 +106,30 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Picture, mut value: String) -
             value,
         },
         _ => Request::Read {
-            // Perhaps a moment that was seen before.
-            at: newest.filter(|_| tape.chance(200)).unwrap_or(0),
+            key: Some(key).filter(|_| tape.chance(300)),
+            at,
             serializable: tape.chance(200),
         },
     }
 }
 
-/// Asks one member, and waits for what it says.
-pub fn ask(machine: &Machine, request: Request) -> Answer {
-    let clock = Arc::clone(&machine.clock);
-    let answer = machine.ask(move |client| async move {
-        match within(&*clock, PATIENCE, answer(&client, request)).await {
-            Some(Ok(answer)) => answer,
-            Some(Err(error)) => failure(&error),
-            None => Answer::Unknown("no answer in time".to_owned()),
-        }
+/// Asks one member, and records what it says.
+pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
+    if machine.status().is_none() {
+        return Answer::Refused("nobody listens".to_owned());
+    }
+    let (began_ns, sent) = (world.threads.now_ns(), request.clone());
+    let answer = match machine.ask(|client| async move { answer(&client, sent).await }) {
+        Some(answer) => answer.unwrap_or_else(|error| failure(&error)),
+        None => Answer::Unknown("no answer".to_owned()),
+    };
+    world.calls.lock().push(Call {
+        began_ns,
+        ended_ns: world.threads.now_ns(),
+        request,
+        answer: answer.clone(),
     });
-    answer.unwrap_or_else(|| Answer::Unknown("the member is gone".to_owned()))
+    answer
 }
 
 /// What a failure says about whether anything has happened.
@@ -149,13 +150,17 @@ fn failure(error: &Status) -> Answer {
 pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status> {
     let call = client.call(Terms::default());
     Ok(match request {
-        Request::Put { keys, value } => {
-            let revision = write(call, &keys, &value).await?.0;
+        Request::Put {
+            keys,
+            value,
+            reading,
+        } => {
+            let revision = write(call, &keys, &value, reading).await?.0;
             Answer::Put { revision }
         }
         Request::Delete { key } => {
             let delete = DeleteRange {
-                interval: key.map_or(ALL, |key| Interval::Key(key.into())),
+                interval: interval(key),
                 prev_kv: false,
             };
             let (revision, result) = call.delete_range(delete).await?;
@@ -185,16 +190,20 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
                 succeeded: result.succeeded,
             }
         }
-        Request::Read { at, serializable } => {
+        Request::Read {
+            key,
+            at,
+            serializable,
+        } => {
             let request = RangeRequest {
                 revision: Revision(at),
                 serializable,
-                ..RangeRequest::new(ALL)
+                ..RangeRequest::new(interval(key))
             };
             let read = |result: RangeResult| {
                 let entries = result.kvs.iter().map(|kv| {
                     let entry = Entry {
-                        value: text(&kv.value),
+                        value: unpadded(&kv.value),
                         created: kv.create_revision.0,
                         modified: kv.mod_revision.0,
                         version: kv.version,
@@ -203,7 +212,7 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
                 });
                 Answer::Read {
                     revision: result.revision.0,
-                    picture: entries.collect(),
+                    state: entries.collect(),
                 }
             };
             call.range(request, move |result, _| read(result)).await?
@@ -212,13 +221,24 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
 }
 
 /// Writes one key, or several at once.
-async fn write(call: service::Call<'_>, keys: &[String], value: &str) -> Result<Revision, Status> {
-    if let [key] = keys {
+async fn write(
+    call: service::Call<'_>,
+    keys: &[String],
+    value: &str,
+    reading: i64,
+) -> Result<Revision, Status> {
+    if let ([key], 0) = (keys, reading) {
         return Ok(call.put(put(key.clone(), value)).await?.0);
     }
     let all = keys.iter().map(|key| put(key.clone(), value));
+    let read = (reading > 0).then(|| {
+        TxnOp::Range(RangeRequest {
+            revision: Revision(reading),
+            ..RangeRequest::new(ALL)
+        })
+    });
     let txn = Txn {
-        success: all.map(TxnOp::Put).collect(),
+        success: all.map(TxnOp::Put).chain(read).collect(),
         ..Txn::default()
     };
     Ok(call.txn(txn).await?.0)
@@ -227,8 +247,31 @@ async fn write(call: service::Call<'_>, keys: &[String], value: &str) -> Result<
 fn put(key: String, value: &str) -> Put {
     Put {
         key: key.into(),
-        value: value.to_owned().into(),
+        value: padded(value).into(),
         ..Put::default()
+    }
+}
+
+fn interval(key: Option<String>) -> Interval {
+    key.map_or(ALL, |key| Interval::Key(key.into()))
+}
+
+/// A value as it is stored: `name+N` is followed by N dots, which the history does without.
+fn padded(value: &str) -> Vec<u8> {
+    let dots = value
+        .split_once('+')
+        .and_then(|(_, dots)| dots.parse::<u16>().ok());
+    let mut bytes = value.as_bytes().to_vec();
+    bytes.resize(value.len() + usize::from(dots.unwrap_or(0)), b'.');
+    bytes
+}
+
+fn unpadded(bytes: &[u8]) -> String {
+    let value = text(bytes.split(|byte| *byte == b'.').next().unwrap_or_default());
+    if padded(&value) == bytes {
+        value
+    } else {
+        format!("{value}, damaged")
     }
 }
 

@@ -1,8 +1,9 @@
 //! The disk of a machine, as its process knows it: what it does takes time, and when the machine
 //! stops in the midst of something, the process never hears of it.
 
-use super::threads::{Process, Threads};
-use quorate_node::internals::env::sim::SimDisk;
+use super::crash_states;
+use super::machine::Machine;
+use super::threads::Process;
 use quorate_node::internals::env::threads::sleep;
 use quorate_node::internals::env::{Disk, File, OpenMode, Space};
 use std::io;
@@ -12,22 +13,28 @@ use std::time::Duration;
 /// A disk that costs time.
 #[derive(Clone)]
 pub struct Device {
-    pub disk: SimDisk,
-    pub threads: Arc<Threads>,
+    pub machine: Arc<Machine>,
     /// Who uses it.
     pub process: Process,
 }
 
 impl Device {
+    /// Takes the time of a sync first: until it has passed, nothing is durable.
+    fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        sleep(self.machine.draw_sync_time());
+        crash_states::record(&self.machine);
+        self.done(sync())
+    }
+
     /// Ends an operation.
     fn done<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        let cost_ns = self.disk.take_cost_ns();
+        let cost_ns = self.machine.disk.take_cost_ns();
         if cost_ns > 0 {
             sleep(Duration::from_nanos(cost_ns));
         }
-        if result.is_err() && self.disk.has_failed() {
+        if result.is_err() && self.machine.disk.has_failed() {
             // Nobody runs on a machine that has stopped.
-            self.threads.stop(self.process);
+            self.machine.threads.stop(self.process);
             sleep(Duration::ZERO);
         }
         result
@@ -36,53 +43,53 @@ impl Device {
 
 impl Disk for Device {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>> {
-        let file = self.done(self.disk.open(path, mode))?;
+        let file = self.done(self.machine.disk.open(path, mode))?;
         let device = self.clone();
         Ok(Box::new(OpenFile { file, device }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.done(self.disk.rename(from, to))
+        self.done(self.machine.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        self.done(self.disk.remove(path))
+        self.done(self.machine.disk.remove(path))
     }
 
     fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
-        self.done(self.disk.hard_link(from, to))
+        self.done(self.machine.disk.hard_link(from, to))
     }
 
     fn create_dir(&self, path: &str) -> io::Result<()> {
-        self.done(self.disk.create_dir(path))
+        self.done(self.machine.disk.create_dir(path))
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
-        self.done(self.disk.remove_dir(path))
+        self.done(self.machine.disk.remove_dir(path))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
+        self.machine.disk.list(dir)
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.done(self.disk.sync_dir(dir))
+        self.sync(|| self.machine.disk.sync_dir(dir))
     }
 
     fn exists(&self, path: &str) -> io::Result<bool> {
-        self.disk.exists(path)
+        self.machine.disk.exists(path)
     }
 
     fn mode(&self, path: &str) -> io::Result<u32> {
-        self.disk.mode(path)
+        self.machine.disk.mode(path)
     }
 
     fn space(&self) -> io::Result<Space> {
-        self.disk.space()
+        self.machine.disk.space()
     }
 
     fn display(&self, path: &str) -> String {
-        self.disk.display(path)
+        self.machine.disk.display(path)
     }
 }
 
@@ -101,11 +108,11 @@ impl File for OpenFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.device.done(self.file.sync())
+        self.device.sync(|| self.file.sync())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.device.done(self.file.sync_all())
+        self.device.sync(|| self.file.sync_all())
     }
 
     fn allocate_zeroed(&self, len: u64) -> io::Result<()> {

@@ -18,12 +18,17 @@ pub struct Entry {
 }
 
 /// All keys at one revision.
-pub type Picture = BTreeMap<String, Entry>;
+pub type Keys = BTreeMap<String, Entry>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Writes all these keys at once.
-    Put { keys: Vec<String>, value: String },
+    /// Writes all these keys at once. Unless `reading` is 0, the transaction also reads at that
+    /// revision, and is refused when it is compacted.
+    Put {
+        keys: Vec<String>,
+        value: String,
+        reading: i64,
+    },
     /// `None`: all keys there are.
     Delete { key: Option<String> },
     /// Writes if the key was last modified at this revision; 0: if it does not exist.
@@ -32,8 +37,12 @@ pub enum Request {
         modified: i64,
         value: String,
     },
-    /// Reads all keys; at revision 0 the newest.
-    Read { at: i64, serializable: bool },
+    /// Reads one key, or all; at revision 0 the newest.
+    Read {
+        key: Option<String>,
+        at: i64,
+        serializable: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +60,7 @@ pub enum Answer {
     },
     Read {
         revision: i64,
-        picture: Picture,
+        state: Keys,
     },
     /// It has not happened, and will not.
     Refused(String),
@@ -67,23 +76,37 @@ pub struct Call {
     pub answer: Answer,
 }
 
+impl Answer {
+    pub const fn is_success(&self) -> bool {
+        !matches!(self, Self::Refused(_) | Self::Unknown(_))
+    }
+}
+
 impl Request {
+    pub const fn read_all(at: i64, serializable: bool) -> Self {
+        Self::Read {
+            key: None,
+            at,
+            serializable,
+        }
+    }
+
     /// The keys that it writes, with their value.
-    fn written(&self) -> Vec<(&String, &String)> {
+    pub fn written(&self) -> Vec<(&String, &String)> {
         match self {
-            Self::Put { keys, value } => keys.iter().map(|key| (key, value)).collect(),
+            Self::Put { keys, value, .. } => keys.iter().map(|key| (key, value)).collect(),
             Self::Swap { key, value, .. } => vec![(key, value)],
             Self::Delete { .. } | Self::Read { .. } => Vec::new(),
         }
     }
 }
 
-/// Compares what clients were told with all that the store held. `pictures` has every revision.
-pub fn judge(calls: &[Call], pictures: &BTreeMap<i64, Picture>) -> Result<(), Violation> {
-    let places = places(calls, pictures)?;
-    deletions_were_asked_for(calls, pictures)?;
+/// Compares what clients were told with all that the store held. `revisions` has every revision.
+pub fn judge(calls: &[Call], revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation> {
+    let places = places(calls, revisions)?;
+    deletions_were_asked_for(calls, revisions)?;
     for call in calls {
-        is_true(call, pictures)?;
+        is_true(call, revisions)?;
     }
     is_in_order(calls, &places)
 }
@@ -91,13 +114,13 @@ pub fn judge(calls: &[Call], pictures: &BTreeMap<i64, Picture>) -> Result<(), Vi
 /// Where each write has its place, by the number of the call; those that never happened have none.
 fn places(
     calls: &[Call],
-    pictures: &BTreeMap<i64, Picture>,
+    revisions: &BTreeMap<i64, Keys>,
 ) -> Result<BTreeMap<usize, i64>, Violation> {
     let written = calls.iter().map(|call| call.request.written()).enumerate();
     let written = written.flat_map(|(number, all)| all.into_iter().map(move |one| (one, number)));
     let writers: BTreeMap<_, usize> = written.collect();
     let mut places = BTreeMap::new();
-    for ((_, before), (&revision, after)) in pictures.iter().zip(pictures.iter().skip(1)) {
+    for ((_, before), (&revision, after)) in revisions.iter().zip(revisions.iter().skip(1)) {
         let news = after
             .iter()
             .filter(|(key, entry)| before.get(*key) != Some(*entry));
@@ -125,6 +148,12 @@ fn places(
         ensure(is_alone, "revision-step", || {
             format!("revision {revision} is more or less than {request:?}")
         })?;
+        if let Request::Swap { key, modified, .. } = request {
+            let found = before.get(key).map_or(0, |entry| entry.modified);
+            ensure(found == *modified, "proposal-fate", || {
+                format!("{request:?} took place at {revision}, on a key of revision {found}")
+            })?;
+        }
         let twice = places.insert(writer, revision);
         ensure(twice.is_none(), "proposal-fate", || {
             format!("{request:?} took place at {twice:?} and at {revision}")
@@ -146,17 +175,17 @@ fn follows(before: Option<&Entry>, entry: &Entry, revision: i64) -> Result<(), V
     })
 }
 
-fn deleted<'p>(before: &'p Picture, after: &'p Picture) -> impl Iterator<Item = &'p String> {
+fn deleted<'p>(before: &'p Keys, after: &'p Keys) -> impl Iterator<Item = &'p String> {
     before.keys().filter(|key| !after.contains_key(*key))
 }
 
 /// Deletions have no value that would tell them apart: there are at most as many as were asked for.
 fn deletions_were_asked_for(
     calls: &[Call],
-    pictures: &BTreeMap<i64, Picture>,
+    revisions: &BTreeMap<i64, Keys>,
 ) -> Result<(), Violation> {
     let mut unexplained: BTreeMap<&String, i64> = BTreeMap::new();
-    for (before, after) in pictures.values().zip(pictures.values().skip(1)) {
+    for (before, after) in revisions.values().zip(revisions.values().skip(1)) {
         for key in deleted(before, after) {
             *unexplained.entry(key).or_default() += 1;
         }
@@ -181,12 +210,12 @@ fn deletions_were_asked_for(
 }
 
 /// Whether an answer says what was the case at the revision it names.
-fn is_true(call: &Call, pictures: &BTreeMap<i64, Picture>) -> Result<(), Violation> {
-    let at = |revision: i64| pictures.get(&revision);
+fn is_true(call: &Call, revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation> {
+    let at = |revision: i64| revisions.get(&revision);
     let wrote = |revision: i64| {
         let mut written = call.request.written().into_iter();
         let has = |(key, value): (&String, &String)| {
-            let entry = at(revision).and_then(|picture| picture.get(key));
+            let entry = at(revision).and_then(|state| state.get(key));
             entry.is_some_and(|entry| entry.value == *value && entry.modified == revision)
         };
         written.all(has)
@@ -208,7 +237,7 @@ fn is_true(call: &Call, pictures: &BTreeMap<i64, Picture>) -> Result<(), Violati
                 succeeded: false,
             },
         ) => at(*revision)
-            .is_some_and(|picture| picture.get(key).map_or(0, |entry| entry.modified) != *modified),
+            .is_some_and(|state| state.get(key).map_or(0, |entry| entry.modified) != *modified),
         (Request::Delete { key }, Answer::Deleted { revision, count }) => {
             let there = |revision: i64| {
                 let keys = at(revision).into_iter().flat_map(BTreeMap::keys);
@@ -217,9 +246,11 @@ fn is_true(call: &Call, pictures: &BTreeMap<i64, Picture>) -> Result<(), Violati
             };
             there(revision - count.signum()) == *count && there(*revision) == 0
         }
-        (Request::Read { at: asked, .. }, Answer::Read { revision, picture }) => {
+        (Request::Read { key, at: asked, .. }, Answer::Read { revision, state }) => {
             let of = if *asked > 0 { *asked } else { *revision };
-            at(of) == Some(picture) && of <= *revision
+            let is_read =
+                |(name, _): &(&String, &Entry)| key.as_ref().is_none_or(|key| key == *name);
+            at(of).is_some_and(|held| held.iter().filter(is_read).eq(state)) && of <= *revision
         }
         _ => false,
     };
@@ -245,13 +276,20 @@ fn is_in_order(calls: &[Call], places: &BTreeMap<usize, i64>) -> Result<(), Viol
             Answer::Refused(_) | Answer::Unknown(_) => written,
         }
     };
-    let is_ordered = |call: &Call| !matches!(call.request, Request::Read { at, serializable } if serializable || at > 0);
-    let is_known = |call: &Call| !matches!(call.answer, Answer::Refused(_) | Answer::Unknown(_));
+    let is_ordered = |call: &Call| {
+        !matches!(
+            call.request,
+            Request::Read {
+                serializable: true,
+                ..
+            }
+        )
+    };
     let numbers = || 0..calls.len();
     let mut by_beginning: Vec<usize> = numbers().filter(|at| is_ordered(&calls[*at])).collect();
     by_beginning.sort_by_key(|at| calls[*at].began_ns);
     let mut by_end: Vec<usize> = numbers()
-        .filter(|at| is_ordered(&calls[*at]) && is_known(&calls[*at]))
+        .filter(|at| is_ordered(&calls[*at]) && calls[*at].answer.is_success())
         .collect();
     by_end.sort_by_key(|at| calls[*at].ended_ns);
     let (mut ended, mut floor) = (by_end.into_iter().peekable(), (0, None));
@@ -292,7 +330,7 @@ mod tests {
         }
     }
 
-    fn picture(entry: Option<Entry>) -> Picture {
+    fn state(entry: Option<Entry>) -> Keys {
         entry
             .map(|entry| ("k".to_owned(), entry))
             .into_iter()
@@ -300,14 +338,14 @@ mod tests {
     }
 
     /// A store in which `k` was written twice and then deleted.
-    fn pictures() -> BTreeMap<i64, Picture> {
+    fn revisions() -> BTreeMap<i64, Keys> {
         let held = [
             None,
             Some(entry("a", 2, 2, 1)),
             Some(entry("b", 2, 3, 2)),
             None,
         ];
-        (1..).zip(held.map(picture)).collect()
+        (1..).zip(held.map(state)).collect()
     }
 
     fn call(times: (u64, u64), request: Request, answer: Answer) -> Call {
@@ -321,16 +359,21 @@ mod tests {
 
     fn put(times: (u64, u64), value: &str, answer: Answer) -> Call {
         let (keys, value) = (vec!["k".to_owned()], value.to_owned());
-        call(times, Request::Put { keys, value }, answer)
+        call(
+            times,
+            Request::Put {
+                keys,
+                value,
+                reading: 0,
+            },
+            answer,
+        )
     }
 
     fn read(times: (u64, u64), revision: i64) -> Call {
-        let request = Request::Read {
-            at: 0,
-            serializable: false,
-        };
-        let picture = pictures()[&revision].clone();
-        call(times, request, Answer::Read { revision, picture })
+        let request = Request::read_all(0, false);
+        let state = revisions()[&revision].clone();
+        call(times, request, Answer::Read { revision, state })
     }
 
     /// What was done to that store, by three clients.
@@ -349,38 +392,51 @@ mod tests {
         ]
     }
 
-    fn accused(calls: &[Call]) -> &'static str {
-        judge(calls, &pictures()).map_or_else(|violation| violation.property, |()| "nothing")
+    fn violated(calls: &[Call]) -> &'static str {
+        judge(calls, &revisions()).map_or_else(|violation| violation.property, |()| "nothing")
     }
 
     #[test]
     fn what_one_store_could_have_told_is_no_violation() {
-        assert_eq!(accused(&calls()), "nothing");
+        assert_eq!(violated(&calls()), "nothing");
     }
 
     #[test]
     fn an_acknowledged_write_that_is_not_there_is_found() {
         let mut calls = calls();
         calls.push(put((90, 95), "c", Answer::Put { revision: 4 }));
-        assert_eq!(accused(&calls), "nothing-lost");
+        assert_eq!(violated(&calls), "nothing-lost");
     }
 
     #[test]
     fn a_write_that_was_refused_or_never_asked_for_is_found() {
         let mut refused = calls();
         refused[2].answer = Answer::Refused("no leader".to_owned());
-        assert_eq!(accused(&refused), "proposal-fate");
+        assert_eq!(violated(&refused), "proposal-fate");
         let mut phantom = calls();
         phantom.remove(2);
-        assert_eq!(accused(&phantom), "proposal-fate");
+        assert_eq!(violated(&phantom), "proposal-fate");
+    }
+
+    #[test]
+    fn a_write_whose_condition_did_not_hold_is_found() {
+        for (modified, property) in [(2, "nothing"), (0, "proposal-fate")] {
+            let (mut calls, key, value) = (calls(), "k".to_owned(), "b".to_owned());
+            calls[2].request = Request::Swap {
+                key,
+                modified,
+                value,
+            };
+            assert_eq!(violated(&calls), property);
+        }
     }
 
     #[test]
     fn a_read_of_the_past_is_found_unless_it_began_before() {
         let mut calls = calls();
         calls[4] = read((70, 80), 3);
-        assert_eq!(accused(&calls), "read-floor");
+        assert_eq!(violated(&calls), "read-floor");
         calls[4] = read((55, 80), 3);
-        assert_eq!(accused(&calls), "nothing");
+        assert_eq!(violated(&calls), "nothing");
     }
 }

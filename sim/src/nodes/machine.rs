@@ -4,404 +4,400 @@
 //! The node is the one that ships, from its data directory up to its service; only what reads and
 //! writes requests of clients is not there.
 
+use super::crash_states::Recording;
 use super::disk::Device;
-use super::network::Cables;
-use super::teller::Teller;
+use super::network::SimNetwork;
+use super::observer::{FORK, Observer};
+use super::options::Options;
 use super::threads::{MachineClock, Process, Threads};
-use crate::violation::Violation;
+use super::world::{POLL_MS, sleep_ms};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
 use quorate_node::config::Start;
-use quorate_node::internals::env::sim::{SimDisk, Tape};
-use quorate_node::internals::env::threads::wait;
-use quorate_node::internals::env::{Clock, Disk, Environment, Rng};
+use quorate_node::internals::env::locks::Mutex;
+use quorate_node::internals::env::sim::{Image, Latency, SimDisk, Tape};
+use quorate_node::internals::env::threads::{wait, wait_for};
+use quorate_node::internals::env::{Clock, Environment, Rng};
 use quorate_node::internals::service::{Config, MemberStatus, Phase, Service};
 use quorate_node::internals::transport::{Dialer, PeerPort};
-use quorate_node::internals::{Handle, Metrics, Running, Settings};
-use std::collections::BTreeSet;
-use std::future::Future;
+use quorate_node::internals::{Handle, LifeError, Metrics, Running, Settings};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::oneshot;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
 
 /// Where every machine listens for peers.
 pub const PEER_PORT: u16 = 2380;
-
-/// What all machines share.
-#[derive(Clone)]
-pub struct Room {
-    pub threads: Arc<Threads>,
-    pub cables: Arc<Cables>,
-    pub teller: Teller,
-    /// Misfortunes so far.
-    pub blows: Arc<AtomicU64>,
-    is_calm: Arc<AtomicBool>,
-    accusation: Arc<Mutex<Option<Violation>>>,
-}
-
-impl Room {
-    pub fn new(threads: &Arc<Threads>, cables: Arc<Cables>, teller: Teller) -> Self {
-        Self {
-            threads: Arc::clone(threads),
-            cables,
-            teller,
-            blows: Arc::default(),
-            is_calm: Arc::default(),
-            accusation: Arc::default(),
-        }
-    }
-
-    /// Whether no more misfortune begins.
-    pub fn is_calm(&self) -> bool {
-        self.is_calm.load(Ordering::Relaxed)
-    }
-
-    pub fn begin_calm(&self) {
-        self.is_calm.store(true, Ordering::Relaxed);
-    }
-
-    /// Notes what somebody has seen beside the main thread; the first one counts.
-    pub fn accuse(&self, violation: Violation) {
-        let mut accusation = self
-            .accusation
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        accusation.get_or_insert(violation);
-    }
-
-    pub fn verdict(&self) -> Result<(), Violation> {
-        let accusation = self
-            .accusation
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        accusation.clone().map_or(Ok(()), Err)
-    }
-}
+/// How long a process has between `SIGTERM` and `SIGKILL`.
+const GRACE_MS: u64 = 10_000;
+/// How long a caller waits for an answer: longer than a member does for a proposal.
+const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub struct Machine {
+    pub number: u64,
     pub name: String,
     pub address: IpAddr,
-    pub peer_url: String,
     pub disk: SimDisk,
     pub clock: Arc<MachineClock>,
-    /// Its disk may lose what was durable: the others have it.
-    pub rots: bool,
-    room: Room,
-    config: NodeConfig,
+    pub threads: Arc<Threads>,
+    /// What the next process is started with; `None`: nothing is to run here.
+    pub program: Mutex<Option<Program>>,
+    pub harm: Mutex<Harm>,
+    pub recording: Mutex<Recording>,
+    network: Arc<SimNetwork>,
+    observer: Observer,
     state: Mutex<State>,
+}
+
+#[derive(Clone)]
+pub struct Program {
+    pub config: NodeConfig,
+    pub settings_file: Option<String>,
+}
+
+/// What has been done to the disk that is in a machine.
+#[derive(Default)]
+pub struct Harm {
+    /// Something is damaged that other members can repair.
+    pub is_damaged: bool,
+    /// The member has lost what it promised, and must be replaced.
+    pub is_lost: bool,
+    /// What every start finds on it. A copy that is started again and again before it meets a peer
+    /// catches up with the count of starts that the peers have seen, and cannot be told apart.
+    pub old_copy: Option<Image>,
+}
+
+/// Why a process has ended by itself.
+#[derive(Clone, Debug)]
+pub struct Exit {
+    pub reason: String,
+    /// It will not start on this directory.
+    pub is_refusal: bool,
 }
 
 struct State {
     tape: Tape,
-    /// The latest process; it may have ended.
-    process: Process,
-    /// What clients reach, while it serves.
-    service: Option<Arc<Service>>,
-    handle: Option<Handle>,
-    /// Why the process has ended by itself.
-    ended: Option<String>,
-    /// Whether there is a process.
-    runs: bool,
-    /// Faults of the disk when it began.
-    faults_before: u64,
-    /// Something was damaged since the last start that went well.
-    has_rotten: bool,
-    /// Files that were damaged, by the name that the two copies of a small record share.
-    rotten: BTreeSet<String>,
-    /// It begins with an empty disk, and waits to be told which member it is.
-    is_spare: bool,
+    process: Option<Process>,
+    node: Option<Node>,
+    exit: Option<Exit>,
+    /// The mean time of a sync.
+    sync_us: u64,
+    /// A sync of this process was slow enough to pass for a disk that hangs.
+    has_stalled: bool,
 }
 
-impl State {
-    fn new(tape: Tape) -> Self {
-        Self {
-            tape,
-            process: Process::default(),
-            service: None,
-            handle: None,
-            ended: None,
-            runs: false,
-            faults_before: 0,
-            has_rotten: false,
-            rotten: BTreeSet::new(),
-            is_spare: false,
-        }
-    }
+/// A node that has opened its ports.
+#[derive(Clone)]
+struct Node {
+    service: Arc<Service>,
+    handle: Handle,
+    sigterm: Arc<Notify>,
 }
 
 impl Machine {
-    /// `rots`: the number of the one machine whose disk may.
     pub fn new(
-        room: &Room,
-        number: u8,
-        mut config: NodeConfig,
-        tape: &mut Tape,
-        rots: u64,
+        number: u64,
+        threads: &Arc<Threads>,
+        network: &Arc<SimNetwork>,
+        observer: &Observer,
+        seed: u64,
     ) -> Arc<Self> {
-        let address = address(number);
-        config.listen_peer = vec![SocketAddr::new(address, PEER_PORT)];
-        config.advertise_peer_urls = vec![peer_url(number)];
         Arc::new(Self {
-            name: config.name.clone(),
-            address,
-            peer_url: peer_url(number),
-            disk: SimDisk::new(tape.next_u64()),
-            clock: Arc::new(MachineClock::new(&room.threads)),
-            rots: u64::from(number) == rots,
-            room: room.clone(),
-            config,
-            state: Mutex::new(State::new(Tape::new(tape.next_u64()))),
+            number,
+            name: format!("m{number}"),
+            address: [10, 0, 1, number as u8].into(),
+            disk: SimDisk::new(seed),
+            clock: Arc::new(MachineClock::new(threads)),
+            threads: Arc::clone(threads),
+            program: Mutex::default(),
+            harm: Mutex::default(),
+            recording: Mutex::default(),
+            network: Arc::clone(network),
+            observer: observer.clone(),
+            state: Mutex::new(State {
+                tape: Tape::new(!seed),
+                process: None,
+                node: None,
+                exit: None,
+                sync_us: 0,
+                has_stalled: false,
+            }),
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The same machine with another disk, cut off from all others.
+    pub fn fork(&self, disk: SimDisk, seed: u64) -> Arc<Self> {
+        let network = SimNetwork::new(&self.threads, seed, 1000);
+        let blank = Self::new(self.number, &self.threads, &network, &self.observer, seed);
+        disk.set_latency(Latency::default());
+        Arc::new(Self {
+            name: format!("{}{FORK}", self.name.trim_end_matches(FORK)),
+            disk,
+            program: Mutex::new(self.program.lock().clone()),
+            ..Arc::into_inner(blank).expect("nobody else knows it")
+        })
     }
 
-    /// Starts the node.
+    pub fn note(&self, what: &str) {
+        self.observer.note(|| format!("{} {what}", self.name));
+    }
+
+    /// Starts the program, unless it runs.
     pub fn start(self: &Arc<Self>) {
-        let process = self.room.threads.new_process(&self.name);
-        let mut state = self.state();
-        if state.runs {
+        let Some(program) = self.program.lock().clone().filter(|_| !self.runs()) else {
             return;
+        };
+        if let Some(image) = &self.harm.lock().old_copy {
+            self.disk.restore(image);
         }
-        state.process = process;
-        state.ended = None;
-        state.runs = true;
-        state.faults_before = self.disk.faults_done();
-        let seed = state.tape.next_u64();
+        let process = self.threads.new_process(&self.name);
+        let mut state = self.state.lock();
+        (state.process, state.has_stalled) = (Some(process), false);
+        let (seed, errors) = (state.tape.next_u64(), self.disk.faults_done());
         drop(state);
-        self.tell("starts");
-        self.room.cables.set_power(self.address, true);
+        self.note("starts");
+        self.network.set_power(self.address, true);
         let machine = Arc::clone(self);
-        self.room.threads.spawn_in(process, move || {
-            let ended = machine.live(process, seed);
-            machine.tell(&format!("has ended: {ended}"));
-            let mut state = machine.state();
-            (state.service, state.handle) = (None, None);
-            state.runs = false;
-            state.ended = Some(ended);
+        self.threads.spawn_in(process, move || {
+            let ended = machine.main(&program, process, seed);
+            // The other threads end with this one, and no thread can end itself.
+            Arc::clone(&machine.threads).spawn_in(Process::default(), move || {
+                if machine.state.lock().process == Some(process) {
+                    machine.exited(ended, machine.disk.faults_done() > errors);
+                }
+            });
         });
     }
 
-    /// Runs the node until it ends by itself, and says why.
-    fn live(&self, process: Process, seed: u64) -> String {
-        let metrics = Arc::new(Metrics::default());
+    fn main(
+        self: &Arc<Self>,
+        program: &Program,
+        process: Process,
+        seed: u64,
+    ) -> Result<(), LifeError> {
+        let (config, metrics) = (&program.config, Arc::new(Metrics::default()));
         let clock: Arc<dyn Clock> = self.clock.clone();
+        let machine = Arc::clone(self);
         let environment = Environment {
-            disk: Arc::new(Device {
-                disk: self.disk.clone(),
-                threads: Arc::clone(&self.room.threads),
-                process,
-            }),
+            disk: Arc::new(Device { machine, process }),
             clock: Arc::clone(&clock),
             rng: Box::new(Tape::new(seed)),
         };
-        let network = self.room.cables.at(self.address);
-        let listener = match network.listen(self.config.listen_peer[0]) {
-            Ok(listener) => listener,
-            Err(error) => return error.to_string(),
-        };
+        let network = self.network.at(self.address);
+        let listener = network.listen(SocketAddr::new(self.address, PEER_PORT));
         let peers = PeerPort {
-            listeners: vec![listener],
+            listeners: vec![listener.expect("the last process has ended")],
             dialer: Dialer { network, tls: None },
         };
-        let mut node = self.config.clone();
-        if self.state().is_spare {
-            node.start = Start::Managed;
-        }
-        let running = Running::start(&node, environment, peers, Arc::clone(&metrics));
-        let mut running = match running {
-            Ok(running) => running,
-            Err(error) => return error.to_string(),
-        };
-        let settings = Settings::open(self.config.hot.clone(), None, &metrics.server);
+        let mut running = Running::start(config, environment, peers, Arc::clone(&metrics))?;
+        let settings = Settings::open(config.hot.clone(), None, &metrics.server);
         let settings = Arc::new(settings.expect("without a file nothing can be wrong"));
-        let config = Config::of(&self.config);
-        let service = Service::new(config, running.handle(), clock, metrics, settings);
-        let mut state = self.state();
-        state.service = Some(service);
-        state.handle = Some(running.handle());
-        drop(state);
-        match wait(running.ended()) {
-            Ok(()) => "it was told to".to_owned(),
-            Err(error) => error.to_string(),
+        if let Some(text) = &program.settings_file {
+            settings
+                .take_file(text.as_bytes())
+                .map_err(LifeError::Failed)?;
         }
+        let sigterm = Arc::new(Notify::new());
+        self.state.lock().node = Some(Node {
+            service: Service::new(
+                Config::of(config),
+                running.handle(),
+                clock,
+                metrics,
+                settings,
+            ),
+            handle: running.handle(),
+            sigterm: Arc::clone(&sigterm),
+        });
+        wait(async {
+            tokio::select! {
+                biased;
+                ended = running.ended() => return ended,
+                () = sigterm.notified() => running.stop().await,
+            }
+            Ok(())
+        })
     }
 
-    fn tell(&self, what: &str) {
-        self.room.teller.tell(|| format!("{} {what}", self.name));
+    /// A node ends by itself only for a reason that lies outside of it.
+    fn exited(&self, ended: Result<(), LifeError>, had_disk_error: bool) {
+        self.end();
+        let Err(error) = ended else {
+            return self.note("has stopped");
+        };
+        let (reason, is_refusal) = (error.to_string(), error.is_refusal());
+        self.note(&format!("has ended: {reason}"));
+        // Nobody becomes a member without room for its files.
+        let is_new = self.disk.durable("history/MANIFEST").is_none();
+        let is_excused = had_disk_error
+            || self.is_harmed()
+            || self.state.lock().has_stalled
+            || (is_new && reason.contains("space"));
+        self.observer.ensure(is_excused, "goes-on", || {
+            format!("{} has ended by itself: {reason}", self.name)
+        });
+        self.state.lock().exit = Some(Exit { reason, is_refusal });
+    }
+
+    /// Stops the process as a supervisor does, and waits until it is gone.
+    pub fn terminate(&self) {
+        let process = self.state.lock().process;
+        if let Some(node) = self.node() {
+            self.note("is told to stop");
+            node.sigterm.notify_one();
+            for _ in 0..GRACE_MS / POLL_MS {
+                sleep_ms(POLL_MS);
+                if self.state.lock().process != process {
+                    return;
+                }
+            }
+        }
+        self.kill();
     }
 
     /// Ends the process as `kill -9` does.
     pub fn kill(&self) {
-        self.tell("is killed");
-        self.disk.kill_process();
+        self.note("is killed");
         self.end();
     }
 
-    /// Loses power: what was not synced is gone, or half of it.
+    /// What was not synced is gone, or a part of it.
     pub fn lose_power(&self) {
-        self.tell("loses power");
-        self.room.cables.set_power(self.address, false);
-        self.disk.crash();
+        self.note("loses power");
+        self.network.set_power(self.address, false);
         self.end();
+        self.disk.crash();
     }
 
-    /// The same machine, cut off from all others, with what power might have left on its disk if it
-    /// were lost now.
-    pub fn imagined(&self, tape: &mut Tape) -> Arc<Self> {
-        let disk = self.disk.fork(tape.next_u64());
-        disk.crash();
-        let cables = Cables::new(&self.room.threads, tape.next_u64(), 1000);
-        let mut state = State::new(Tape::new(tape.next_u64()));
-        state.is_spare = self.state().is_spare;
-        Arc::new(Self {
-            name: format!("{}, imagined", self.name),
-            peer_url: self.peer_url.clone(),
-            disk,
-            clock: Arc::clone(&self.clock),
-            room: Room {
-                cables,
-                ..self.room.clone()
-            },
-            config: self.config.clone(),
-            state: Mutex::new(state),
-            ..*self
-        })
-    }
-
-    fn end(&self) {
-        let process = {
-            let mut state = self.state();
-            (state.service, state.handle) = (None, None);
-            state.runs = false;
-            state.ended = None;
-            state.process
-        };
+    pub fn end(&self) {
+        let mut state = self.state.lock();
+        let (process, node) = (state.process.take(), state.node.take());
+        drop(state);
         // What its threads would tidy up does not happen any more.
+        self.disk.kill_process();
         self.disk.stop_after(0);
-        self.room.threads.kill(process);
+        if let Some(process) = process {
+            self.threads.kill(process);
+        }
+        drop(node);
         self.disk.go_on();
     }
 
+    /// The process does not run during `pause`.
+    pub fn suspend(&self, pause: impl FnOnce()) {
+        let Some(process) = self.state.lock().process else {
+            return;
+        };
+        self.note("is suspended");
+        self.threads.stop(process);
+        pause();
+        self.note("resumes");
+        self.threads.resume(process);
+    }
+
+    /// Puts in an empty disk. The node on it waits to be told which member it is.
+    pub fn replace_disk(&self) {
+        self.note("gets an empty disk");
+        self.end();
+        self.disk.restore(&SimDisk::new(0).image());
+        *self.harm.lock() = Harm::default();
+        self.state.lock().exit = None;
+        if let Some(program) = &mut *self.program.lock() {
+            program.config.start = Start::Managed;
+        }
+    }
+
+    /// Gives the disk its usual size and speed.
+    pub fn restore_device(&self, options: &Options) {
+        self.disk.set_capacity(options.disk_mib << 20);
+        self.disk.set_latency(Latency {
+            jitter_ns: options.sync_us * 100,
+            ..Latency::default()
+        });
+        self.set_sync_us(options.sync_us);
+    }
+
+    pub fn set_sync_us(&self, sync_us: u64) {
+        self.state.lock().sync_us = sync_us;
+    }
+
+    /// How long the next sync takes.
+    pub fn draw_sync_time(&self) -> Duration {
+        let mut state = self.state.lock();
+        let mean_us = state.sync_us;
+        state.has_stalled |= mean_us > 200_000;
+        Duration::from_micros(state.tape.between(mean_us / 2, mean_us * 3 / 2))
+    }
+
     pub fn runs(&self) -> bool {
-        self.state().runs
+        self.state.lock().process.is_some()
     }
 
-    /// Whether a process that has ended by itself had to.
-    pub fn is_excused(&self) -> bool {
-        let mut state = self.state();
-        let was_rotten = std::mem::take(&mut state.has_rotten);
-        // Nobody becomes a member without room for its files.
-        let was_nobody = !self.disk.exists("history/MANIFEST").unwrap_or(false);
-        was_rotten || was_nobody || self.disk.faults_done() > state.faults_before
+    /// The last time that a process ended by itself on this disk.
+    pub fn exit(&self) -> Option<Exit> {
+        self.state.lock().exit.clone()
     }
 
-    /// What the node says of itself; `None` while there is none.
+    fn node(&self) -> Option<Node> {
+        self.state.lock().node.clone()
+    }
+
     pub fn status(&self) -> Option<Arc<MemberStatus>> {
-        let handle = self.state().handle.clone()?;
-        Some(handle.status())
+        Some(self.node()?.handle.status())
     }
 
     pub fn phase(&self) -> Option<Phase> {
         self.status().map(|status| status.phase)
     }
 
-    /// The cluster that it belongs to.
-    pub fn cluster(&self) -> Option<[u8; 16]> {
-        self.status()?.cluster_uuid
-    }
-
-    /// Puts an empty disk in place of the old one. Whoever starts it next has a spare machine.
-    pub fn replace_disk(&self) {
-        self.tell("gets an empty disk");
-        self.kill();
-        self.disk.restore(&SimDisk::new(0).image());
-        let mut state = self.state();
-        state.is_spare = true;
-        state.rotten.clear();
-    }
-
     /// What the node says is damaged, or being repaired.
     pub fn damage(&self) -> Option<String> {
-        let handle = self.state().handle.clone()?;
-        if handle.status().phase == Phase::Repairing {
-            return Some("its log".to_owned());
+        if self.phase()? == Phase::Repairing {
+            return Some("its log or its state".to_owned());
         }
-        handle.reader()?.damage()
+        self.node()?.handle.reader()?.damage()
     }
 
-    /// Whether something on the disk may be damaged at all.
+    fn is_harmed(&self) -> bool {
+        let harm = self.harm.lock();
+        harm.is_damaged || harm.is_lost
+    }
+
     pub fn may_be_damaged(&self) -> bool {
-        let state = self.state();
-        state.has_rotten || !state.rotten.is_empty() || self.disk.faults_done() > 0
+        self.is_harmed() || self.disk.faults_done() > 0
     }
 
-    /// Damages a file of a machine that is down.
-    pub fn rot(&self, tape: &mut Tape) {
-        let files = self.disk.files();
-        let Some(file) = tape.pick(&files) else {
-            return;
-        };
-        let record = file.trim_end_matches(".copy").to_owned();
-        let has_copy = files.contains(&format!("{record}.copy"));
-        if !self.state().rotten.insert(record) && has_copy {
-            // Nothing can be promised of a record whose copies are both damaged.
-            return;
-        }
-        let bytes = self.disk.bytes(file).len() as u64;
-        if bytes > 0 {
-            let at = tape.below(bytes);
-            self.tell(&format!("has a wrong bit in byte {at} of {file}"));
-            self.disk.flip(file, at as usize, 0);
-            self.state().has_rotten = true;
-        }
+    pub fn is_lost(&self) -> bool {
+        self.harm.lock().is_lost
     }
 
-    /// Why the process has ended by itself, if it has.
-    pub fn has_ended(&self) -> Option<String> {
-        self.state().ended.clone()
+    /// Whether its member is lost, and the node shows that.
+    pub fn awaits_replacement(&self) -> bool {
+        let refuses = self.exit().is_some_and(|exit| exit.is_refusal);
+        let stays_out = matches!(self.phase(), Some(Phase::Stale | Phase::Unjoined));
+        self.is_lost() && (refuses || stays_out)
     }
 
-    /// The process does not run until [`Machine::go_on`].
-    pub fn suspend(&self) {
-        self.tell("is suspended");
-        let process = self.state().process;
-        self.room.threads.stop(process);
+    /// Makes a call in the node's process, as a connection does. `None`: no answer came.
+    pub fn serve<T: Send + 'static, F: Future<Output = T>>(
+        &self,
+        call: impl FnOnce(Arc<Service>) -> F + Send + 'static,
+    ) -> Option<T> {
+        let service = self.node()?.service;
+        let process = self.state.lock().process?;
+        let (answer, mut answered) = oneshot::channel();
+        self.threads.spawn_in(process, move || {
+            // Whoever asked may have given up.
+            let _ = answer.send(wait(call(service)));
+        });
+        wait_for(&mut answered, CALL_TIMEOUT)?.ok()
     }
 
-    pub fn go_on(&self) {
-        self.tell("goes on");
-        let process = self.state().process;
-        self.room.threads.go_on(process);
-    }
-
-    /// Asks the node something, as a connection of its own does. `None`: it does not serve, or has
-    /// died meanwhile.
+    /// As [`Machine::serve`], for a client without a name.
     pub fn ask<T: Send + 'static, F: Future<Output = T>>(
         &self,
-        question: impl FnOnce(Client) -> F + Send + 'static,
+        call: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Option<T> {
-        let (process, service) = {
-            let state = self.state();
-            (state.process, state.service.clone()?)
-        };
-        let (answer, answered) = oneshot::channel();
-        self.room.threads.spawn_in(process, move || {
-            let said = wait(question(service.client(Caller::UNKNOWN)));
-            // Whoever asked may have given up.
-            let _ = answer.send(said);
-        });
-        wait(answered).ok()
+        self.serve(|service| call(service.client(Caller::UNKNOWN)))
     }
-}
-
-fn address(number: u8) -> IpAddr {
-    [10, 0, 0, number].into()
-}
-
-pub fn peer_url(number: u8) -> String {
-    format!("http://{}:{PEER_PORT}", address(number))
 }

@@ -1,52 +1,49 @@
-//! Whole nodes: what ships, from the data directory to the service, on simulated machines, with
-//! clients that ask and misfortune that strikes.
+//! Whole nodes: what ships, from the data directory to the service, on simulated machines.
 //!
 //! Every thread of every node runs here, one at a time, in an order drawn from the seed
-//! (`threads`). A seed has three phases: clients and faults; healing; and the judgement of all that
-//! clients were told (`history`), against every revision that the store has had (`scribe`).
+//! (`threads`). `clients` make requests, `faults` and `damage` strike, and either an `admin` or the
+//! operator (`kubernetes`) changes the membership. Then everything heals, and what the clients were
+//! told (`history`) is checked against every revision that the store has had (`revisions`).
 
-mod body;
+mod admin;
 mod clients;
+mod coroutine;
+mod crash_states;
+mod damage;
 mod disk;
-mod fate;
-mod governor;
+mod faults;
 mod history;
+mod kubernetes;
 mod machine;
 mod network;
+mod observer;
 mod options;
-mod scribe;
-mod teller;
+mod revisions;
 mod threads;
+mod world;
 
 pub use options::Options;
 
 use crate::trace::Trace;
 use crate::verdict::Total;
 use crate::violation::{Violation, ensure};
-use clients::{Diary, ask};
-use history::{Answer, Request, judge};
-use machine::{Machine, Room, peer_url};
-use network::Cables;
-use quorate_node::NodeConfig;
-use quorate_node::client::Terms;
-use quorate_node::config::{InitialMember, InitialState, Start};
+use history::{Answer, Request};
+use kubernetes::Kubernetes;
+use machine::Machine;
+use observer::Observer;
 use quorate_node::internals::env::Rng;
 use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::env::threads::sleep;
-use scribe::Chronicle;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-use teller::Teller;
-use threads::{Process, Threads};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use threads::Threads;
+use world::{Stage, World};
 
-/// How long a healed cluster that is left alone may take until all its members serve.
-const HEALING_SECONDS_MAX: u64 = 60;
-/// Machines that can take the place of others.
-const SPARES: u8 = 2;
+/// How long a healed cluster may take to settle. A member that found nobody to fetch a history from
+/// waits for minutes before it asks again, and so does the operator after a learner has failed.
+const HEALING_MS_MAX: u64 = 600_000;
 /// How long clients go on after the faults.
-const CALM: Duration = Duration::from_secs(2);
+const CALM_MS: u64 = 2_000;
 
 /// What happened in a history, or in several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,8 +56,12 @@ pub struct Summary {
     pub calls: u64,
     /// Revisions that they have made.
     pub revisions: u64,
-    /// Misfortunes.
-    pub blows: u64,
+    /// Faults of machines and network.
+    pub faults: u64,
+    /// States of a disk after a power loss that were recovered beside the history.
+    pub crash_states: u64,
+    /// Passes of the operator.
+    pub passes: u64,
 }
 
 impl Total for Summary {
@@ -69,7 +70,9 @@ impl Total for Summary {
         self.seconds += other.seconds;
         self.calls += other.calls;
         self.revisions += other.revisions;
-        self.blows += other.blows;
+        self.faults += other.faults;
+        self.crash_states += other.crash_states;
+        self.passes += other.passes;
     }
 
     fn events(&self) -> u64 {
@@ -81,227 +84,90 @@ impl Total for Summary {
 fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
     let mut tape = Tape::new(options.seed);
     let threads = Threads::new(tape.next_u64());
-    let listens = !matches!(trace, Trace::Off);
-    let teller = Teller::new(&threads, std::mem::take(trace));
-    let cables = Cables::new(&threads, tape.next_u64(), options.latency_us * 1000);
-    let room = Room::new(&threads, cables, teller.clone());
-    let verdict = Arc::new(Mutex::new(None));
-    let told = Arc::clone(&verdict);
-    let options = options.clone();
-    let live = || {
-        threads.run(move || {
-            let ended = World::new(room, options, tape).live();
-            *told.lock().expect("nothing panics here") = Some(ended);
-        });
-    };
+    let observer = Observer::new(&threads, std::mem::take(trace));
+    let world = World::new(options.clone(), &threads, &observer, tape);
+    let verdict = Arc::new(OnceLock::new());
+    let (result, machines) = (Arc::clone(&verdict), world.machines.clone());
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        if listens {
-            tracing::subscriber::with_default(teller.clone(), live);
-        } else {
-            live();
-        }
+        tracing::subscriber::with_default(observer.clone(), || {
+            threads.run(move || {
+                result.get_or_init(|| history(&world));
+                world.observer.end();
+            });
+        });
     }));
-    *trace = teller.end();
+    // A node refers to its machine, and would keep it for ever.
+    machines.iter().for_each(|machine| machine.end());
+    quorate_operator::sim::install(None);
+    *trace = observer.take_trace();
     if let Err(panic) = ran {
         resume_unwind(panic);
     }
-    let summary = verdict.lock().expect("nothing panics here").take();
-    let mut summary = summary.expect("the first thread has ended")?;
-    summary.hash = threads.hash();
-    Ok(summary)
+    verdict.get().expect("the first thread has ended").clone()
 }
 
-struct World {
-    room: Room,
-    options: Arc<Options>,
-    tape: Tape,
-    machines: Arc<[Arc<Machine>]>,
-    diary: Arc<Diary>,
-    chronicle: Arc<Chronicle>,
-    /// Threads of misfortune that have not ended.
-    fates: Arc<AtomicUsize>,
+fn history(world: &Arc<World>) -> Result<Summary, Violation> {
+    let kubernetes = world.options.operator.then(|| Kubernetes::start(world));
+    if kubernetes.is_none() {
+        admin::start(world);
+    }
+    faults::start(world);
+    clients::start(world);
+    world.spawn(revisions::follow);
+    world.run_for(10 * world.options.ticks)?;
+
+    world.enter(Stage::Healing);
+    world.run_for(CALM_MS)?;
+    world.enter(Stage::Quiet);
+    world.observer.skip_repeats();
+    world.eventually(HEALING_MS_MAX, || {
+        let is_idle = world.actors.load(Ordering::Relaxed) == 0;
+        ensure(is_idle, "requests-end", || "somebody still waits".into())?;
+        match &kubernetes {
+            Some(kubernetes) => kubernetes.has_converged()?,
+            None => admin::has_settled(world)?,
+        }
+        let mut machines = world.members().into_iter().map(|(_, machine)| machine);
+        machines.try_for_each(|machine| serves(world, &machine))
+    })?;
+
+    let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
+    history::judge(&calls, &revisions)?;
+    Ok(Summary {
+        hash: world.threads.hash(),
+        seconds: world.now_ms() / 1000,
+        calls: calls.len() as u64,
+        revisions: revisions.len() as u64,
+        ..*world.summary.lock()
+    })
 }
 
-impl World {
-    fn new(room: Room, options: Options, mut tape: Tape) -> Self {
-        let voters = u8::try_from(options.voters).expect("a small cluster");
-        let spares = if options.changes_ms > 0 { SPARES } else { 0 };
-        let numbers = || 1..=voters;
-        let initial_cluster: Vec<InitialMember> = numbers()
-            .map(|number| InitialMember {
-                name: format!("m{number}"),
-                peer_url: peer_url(number),
-            })
-            .collect();
-        // What one member loses the others must have.
-        let rots = if options.voters > 2 {
-            tape.between(1, options.voters)
-        } else {
-            0
-        };
-        let machines = (1..=voters + spares).map(|number| {
-            let mut config = NodeConfig::managed(format!("m{number}"), "data");
-            if number <= voters {
-                config.start = Start::Static {
-                    initial_cluster: initial_cluster.clone(),
-                    state: InitialState::New,
-                    token: "simulated".to_owned(),
-                };
-            }
-            config.snapshot_catchup_entries = options.kept_entries;
-            let machine = Machine::new(&room, number, config, &mut tape, rots);
-            machine.disk.set_capacity(options.disk_mib << 20);
-            machine
-        });
-        Self {
-            machines: machines.collect(),
-            room,
-            options: Arc::new(options),
-            tape,
-            diary: Arc::default(),
-            chronicle: Arc::default(),
-            fates: Arc::default(),
-        }
-    }
-
-    fn live(mut self) -> Result<Summary, Violation> {
-        self.begin();
-        sleep(Duration::from_millis(10 * self.options.ticks));
-        self.room.begin_calm();
-        while self.fates.load(Ordering::Relaxed) > 0 {
-            sleep(Duration::from_millis(100));
-        }
-        self.room.verdict()?;
-        sleep(CALM);
-        self.diary.is_over.store(true, Ordering::Relaxed);
-        while self.diary.living.load(Ordering::Relaxed) > 0 {
-            sleep(Duration::from_millis(100));
-        }
-        let members = self.settle()?;
-        for machine in &members {
-            self.wait_until_it_serves(machine)?;
-            self.chronicle.copy_from(machine);
-        }
-        for machine in &members {
-            self.chronicle.compare(machine, &mut self.tape)?;
-        }
-        let calls = self.diary.calls();
-        judge(&calls, &self.chronicle.pictures())?;
-        self.room.verdict()?;
-        Ok(Summary {
-            hash: 0,
-            seconds: self.room.threads.now_ns() / 1_000_000_000,
-            calls: calls.len() as u64,
-            revisions: self.chronicle.pictures().len() as u64,
-            blows: self.room.blows.load(Ordering::Relaxed),
-        })
-    }
-
-    fn begin(&mut self) {
-        let room = self.room.clone();
-        let threads = Arc::clone(&room.threads);
-        let cables = Arc::clone(&room.cables);
-        threads.spawn_in(Process::default(), move || cables.keep_alive());
-        for machine in Arc::clone(&self.machines).iter() {
-            let machine = Arc::clone(machine);
-            self.fate(move |world| fate::of_machine(&machine, &world.0, &world.1, world.2));
-        }
-        let machines = Arc::clone(&self.machines);
-        if self.options.cuts_ms > 0 {
-            let machines = Arc::clone(&machines);
-            self.fate(move |world| fate::of_network(&machines, &world.0, &world.1, world.2));
-        }
-        if self.options.changes_ms > 0 {
-            let machines = Arc::clone(&machines);
-            self.fate(move |world| governor::live(&machines, &world.0, &world.1, world.2));
-        }
-        if self.options.transfers_ms > 0 {
-            let machines = Arc::clone(&machines);
-            self.fate(move |world| transfers(&machines, &world.0, &world.1, world.2));
-        }
-        let chronicle = Arc::clone(&self.chronicle);
-        self.fate(move |world| scribe::live(&machines, &world.0, &world.1, &chronicle, world.2));
-        for number in 0..self.options.clients {
-            let (machines, threads) = (Arc::clone(&self.machines), Arc::clone(&threads));
-            let (options, diary) = (Arc::clone(&self.options), Arc::clone(&self.diary));
-            let tape = Tape::new(self.tape.next_u64());
-            diary.living.fetch_add(1, Ordering::Relaxed);
-            self.room.threads.spawn_in(Process::default(), move || {
-                clients::live(number, (&machines, &threads), &options, &diary, tape);
-            });
-        }
-    }
-
-    /// Gives a thread to something that ends with the faults.
-    fn fate(&mut self, work: impl FnOnce((Room, Arc<Options>, Tape)) + Send + 'static) {
-        let tape = Tape::new(self.tape.next_u64());
-        let world = (self.room.clone(), Arc::clone(&self.options), tape);
-        let fates = Arc::clone(&self.fates);
-        fates.fetch_add(1, Ordering::Relaxed);
-        self.room.threads.spawn_in(Process::default(), move || {
-            work(world);
-            fates.fetch_sub(1, Ordering::Relaxed);
-        });
-    }
-
-    /// Ends what has begun of a change of the membership, and returns the machines that remain.
-    fn settle(&mut self) -> Result<Vec<Arc<Machine>>, Violation> {
-        let until_ns = self.room.threads.now_ns() + HEALING_SECONDS_MAX * 1_000_000_000;
-        let machines = Arc::clone(&self.machines);
-        loop {
-            if let Some(view) = governor::settle(&machines) {
-                let members = view.members.iter();
-                let members = members.filter_map(|member| governor::machine_of(&machines, member));
-                return Ok(members.cloned().collect());
-            }
-            let is_late = self.room.threads.now_ns() >= until_ns;
-            ensure(!is_late, "config-settles", || {
-                "nobody tells the membership, or a change of it does not end".to_owned()
+/// Whether a member is whole, takes a write, and reads what the others read.
+fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
+    let name = &machine.name;
+    ensure(!machine.is_lost(), "id-once", || {
+        format!("{name} has lost what it promised, and is still a member")
+    })?;
+    let damage = machine.damage();
+    ensure(damage.is_none(), "repairs", || {
+        format!("{name} stays damaged: {damage:?}")
+    })?;
+    let put = Request::Put {
+        keys: vec!["k0".to_owned()],
+        value: format!("last-{}+0", world.calls.lock().len()),
+        reading: 0,
+    };
+    for request in [put, Request::read_all(0, false)] {
+        let answer = clients::call(world, machine, request);
+        ensure(answer.is_success(), "serves", || {
+            format!("{name} answers {answer:?}; last exit: {:?}", machine.exit())
+        })?;
+        if let Answer::Read { revision, .. } = answer {
+            let copied = revisions::copy_from(world, machine);
+            ensure(copied >= revision, "serves", || {
+                format!("{name} cannot read revision {} of {revision}", copied + 1)
             })?;
-            for machine in machines.iter() {
-                fate::raise(machine, &self.room, &mut self.tape);
-            }
-            sleep(Duration::from_millis(100));
         }
     }
-
-    fn wait_until_it_serves(&mut self, machine: &Arc<Machine>) -> Result<(), Violation> {
-        let until_ns = self.room.threads.now_ns() + HEALING_SECONDS_MAX * 1_000_000_000;
-        loop {
-            let request = Request::Read {
-                at: 0,
-                serializable: false,
-            };
-            let (answer, damage) = (ask(machine, request), machine.damage());
-            if matches!(answer, Answer::Read { .. }) && damage.is_none() {
-                return Ok(());
-            }
-            let ended = machine.has_ended();
-            fate::raise(machine, &self.room, &mut self.tape);
-            let is_late = self.room.threads.now_ns() >= until_ns;
-            let property = if damage.is_some() {
-                "repairs"
-            } else {
-                "serves"
-            };
-            ensure(!is_late, property, || {
-                let name = &machine.name;
-                format!("{name} answers {answer:?}, ended: {ended:?}, damaged: {damage:?}")
-            })?;
-            sleep(Duration::from_millis(100));
-        }
-    }
-}
-
-/// Leadership is handed over now and then.
-fn transfers(machines: &[Arc<Machine>], room: &Room, options: &Options, mut tape: Tape) {
-    while !room.is_calm() {
-        sleep(Duration::from_millis(tape.between(1, options.transfers_ms)));
-        let machine = &machines[tape.below(machines.len() as u64) as usize];
-        // Whoever is to take over may not be there.
-        let _ = machine.ask(|client| async move {
-            let call = client.call(Terms::default());
-            call.transfer_leader(None).await
-        });
-    }
+    Ok(())
 }

@@ -29,16 +29,19 @@ struct State {
     /// The longest way.
     latency_ns_max: u64,
     listeners: BTreeMap<SocketAddr, Weak<Backlog>>,
-    lines: Vec<Weak<Line>>,
+    connections: Vec<Weak<Connection>>,
     /// What the first machine sends does not reach the second.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
     /// Machines without power.
-    dark: BTreeSet<IpAddr>,
+    powered_off: BTreeSet<IpAddr>,
+    /// Some of what is sent has a wrong bit.
+    corrupts: bool,
+    hosts: BTreeMap<String, IpAddr>,
     next_port: u16,
 }
 
-/// All cables, and what is at their ends.
-pub struct Cables {
+/// All machines, and the connections between them.
+pub struct SimNetwork {
     threads: Arc<Threads>,
     state: Mutex<State>,
 }
@@ -51,7 +54,7 @@ struct Backlog {
 }
 
 /// A connection.
-struct Line {
+struct Connection {
     /// Who has called, and who was called.
     machines: [IpAddr; 2],
     wires: Mutex<Wires>,
@@ -82,14 +85,14 @@ struct Sent {
 }
 
 struct End {
-    cables: Arc<Cables>,
-    line: Arc<Line>,
+    network: Arc<SimNetwork>,
+    connection: Arc<Connection>,
     side: usize,
     read_ns_max: AtomicU64,
     write_ns_max: AtomicU64,
 }
 
-impl Cables {
+impl SimNetwork {
     pub fn new(threads: &Arc<Threads>, seed: u64, latency_ns_max: u64) -> Arc<Self> {
         Arc::new(Self {
             threads: Arc::clone(threads),
@@ -97,9 +100,11 @@ impl Cables {
                 tape: Tape::new(seed),
                 latency_ns_max,
                 listeners: BTreeMap::new(),
-                lines: Vec::new(),
+                connections: Vec::new(),
                 cuts: BTreeSet::new(),
-                dark: BTreeSet::new(),
+                powered_off: BTreeSet::new(),
+                corrupts: false,
+                hosts: BTreeMap::new(),
                 next_port: 40_000,
             }),
         })
@@ -107,8 +112,8 @@ impl Cables {
 
     /// The network as one machine knows it.
     pub fn at(self: &Arc<Self>, machine: IpAddr) -> Arc<dyn Network> {
-        Arc::new(Port {
-            cables: Arc::clone(self),
+        Arc::new(Interface {
+            network: Arc::clone(self),
             machine,
         })
     }
@@ -117,7 +122,35 @@ impl Cables {
         self.state.lock().cuts.insert((from, to));
     }
 
-    pub fn mend(&self) {
+    pub fn add_host(&self, name: String, address: IpAddr) {
+        self.state.lock().hosts.insert(name, address);
+    }
+
+    pub fn resolve(&self, authority: &str) -> Option<SocketAddr> {
+        let (host, port) = authority.split_once(':')?;
+        let named = self.state.lock().hosts.get(host).copied();
+        Some(SocketAddr::new(
+            named.or(host.parse().ok())?,
+            port.parse().ok()?,
+        ))
+    }
+
+    /// Flips a bit now and then, until [`SimNetwork::heal`].
+    pub fn corrupt(&self) {
+        self.state.lock().corrupts = true;
+    }
+
+    /// Ends every connection, with what is on its way.
+    pub fn reset(&self) {
+        let connections = self.state.lock().connections.clone();
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            connection.wires.lock().is_lost = true;
+        }
+        self.wake_all();
+    }
+
+    pub fn heal(&self) {
+        self.state.lock().corrupts = false;
         self.state.lock().cuts.clear();
         self.wake_all();
     }
@@ -125,17 +158,17 @@ impl Cables {
     pub fn set_power(&self, machine: IpAddr, has_power: bool) {
         let mut state = self.state.lock();
         if has_power {
-            state.dark.remove(&machine);
+            state.powered_off.remove(&machine);
         } else {
-            state.dark.insert(machine);
+            state.powered_off.insert(machine);
         }
     }
 
     /// Has every end look again.
     fn wake_all(&self) {
-        let lines = self.state.lock().lines.clone();
-        for line in lines.iter().filter_map(Weak::upgrade) {
-            line.wake.notify_all();
+        let connections = self.state.lock().connections.clone();
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            connection.wake.notify_all();
         }
     }
 
@@ -144,15 +177,17 @@ impl Cables {
         loop {
             sleep(LOOK);
             let now_ns = self.threads.now_ns();
-            let lines = {
+            let connections = {
                 let mut state = self.state.lock();
-                state.lines.retain(|line| line.strong_count() > 0);
-                state.lines.clone()
+                state
+                    .connections
+                    .retain(|connection| connection.strong_count() > 0);
+                state.connections.clone()
             };
-            for line in lines.iter().filter_map(Weak::upgrade) {
-                let [caller, called] = line.machines;
+            for connection in connections.iter().filter_map(Weak::upgrade) {
+                let [caller, called] = connection.machines;
                 let is_well = self.reaches(caller, called) && self.reaches(called, caller);
-                let mut wires = line.wires.lock();
+                let mut wires = connection.wires.lock();
                 if is_well {
                     wires.well_ns = now_ns;
                 }
@@ -160,7 +195,7 @@ impl Cables {
                 let is_unknown = is_well && wires.sent.iter().any(|sent| sent.vanished);
                 if is_unknown || wires.well_ns + wires.silence_ns_max < now_ns {
                     wires.is_lost = true;
-                    line.wake.notify_all();
+                    connection.wake.notify_all();
                 }
             }
         }
@@ -168,8 +203,18 @@ impl Cables {
 
     fn reaches(&self, from: IpAddr, to: IpAddr) -> bool {
         let state = self.state.lock();
-        let is_lit = |machine| !state.dark.contains(machine);
-        is_lit(&from) && is_lit(&to) && !state.cuts.contains(&(from, to))
+        let has_power = |machine| !state.powered_off.contains(machine);
+        has_power(&from) && has_power(&to) && !state.cuts.contains(&(from, to))
+    }
+
+    /// What arrives of these bytes.
+    fn carry(&self, bytes: &[u8]) -> Vec<u8> {
+        let (mut state, mut bytes) = (self.state.lock(), bytes.to_vec());
+        if state.corrupts && state.tape.chance(20) {
+            let bit = state.tape.below(8 * bytes.len() as u64) as usize;
+            bytes[bit / 8] ^= 1 << (bit % 8);
+        }
+        bytes
     }
 
     fn latency_ns(&self) -> u64 {
@@ -180,56 +225,56 @@ impl Cables {
 }
 
 /// The network at one machine.
-struct Port {
-    cables: Arc<Cables>,
+struct Interface {
+    network: Arc<SimNetwork>,
     machine: IpAddr,
 }
 
-impl Network for Port {
+impl Network for Interface {
     fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let backlog = Arc::<Backlog>::default();
-        let mut state = self.cables.state.lock();
+        let mut state = self.network.state.lock();
         let before = state.listeners.insert(at, Arc::downgrade(&backlog));
         if before.is_some_and(|before| before.strong_count() > 0) {
             return Err(ErrorKind::AddrInUse.into());
         }
-        Ok(Box::new(Ear { at, backlog }))
+        Ok(Box::new(SimListener { at, backlog }))
     }
 
     fn resolve(&self, authority: &str) -> io::Result<Vec<SocketAddr>> {
-        let address = authority.parse();
-        Ok(vec![address.map_err(|_| ErrorKind::NotFound)?])
+        let address = self.network.resolve(authority);
+        Ok(vec![address.ok_or(ErrorKind::NotFound)?])
     }
 
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>> {
-        let (cables, machine) = (&self.cables, self.machine);
-        if !cables.reaches(machine, to.ip()) || !cables.reaches(to.ip(), machine) {
+        let (network, machine) = (&self.network, self.machine);
+        if !network.reaches(machine, to.ip()) || !network.reaches(to.ip(), machine) {
             sleep(timeout);
             return Err(ErrorKind::TimedOut.into());
         }
-        sleep(Duration::from_nanos(2 * cables.latency_ns()));
-        let line = Arc::new(Line {
+        sleep(Duration::from_nanos(2 * network.latency_ns()));
+        let connection = Arc::new(Connection {
             machines: [machine, to.ip()],
             wires: Mutex::new(Wires {
                 sent: Default::default(),
                 is_lost: false,
-                well_ns: cables.threads.now_ns(),
+                well_ns: network.threads.now_ns(),
                 silence_ns_max: PATIENCE_NS,
             }),
             wake: Condvar::new(),
         });
         let end = |side| End {
-            cables: Arc::clone(cables),
-            line: Arc::clone(&line),
+            network: Arc::clone(network),
+            connection: Arc::clone(&connection),
             side,
             read_ns_max: AtomicU64::new(PATIENCE_NS),
             write_ns_max: AtomicU64::new(PATIENCE_NS),
         };
         let (backlog, from) = {
-            let mut state = cables.state.lock();
+            let mut state = network.state.lock();
             let backlog = state.listeners.get(&to).and_then(Weak::upgrade);
             let backlog = backlog.ok_or(ErrorKind::ConnectionRefused)?;
-            state.lines.push(Arc::downgrade(&line));
+            state.connections.push(Arc::downgrade(&connection));
             state.next_port = state.next_port.checked_add(1).unwrap_or(40_000);
             (backlog, SocketAddr::new(machine, state.next_port))
         };
@@ -240,12 +285,12 @@ impl Network for Port {
 }
 
 /// Where a process listens.
-struct Ear {
+struct SimListener {
     at: SocketAddr,
     backlog: Arc<Backlog>,
 }
 
-impl Listener for Ear {
+impl Listener for SimListener {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.at)
     }
@@ -265,11 +310,11 @@ impl End {
     /// Whether what the other end sends gets here, and the other way round.
     fn reach(&self) -> (bool, bool) {
         let (here, there) = (
-            self.line.machines[self.side],
-            self.line.machines[1 - self.side],
+            self.connection.machines[self.side],
+            self.connection.machines[1 - self.side],
         );
-        let cables = &self.cables;
-        (cables.reaches(there, here), cables.reaches(here, there))
+        let network = &self.network;
+        (network.reaches(there, here), network.reaches(here, there))
     }
 
     /// Rests until something may have changed; fails when that has taken too long.
@@ -279,13 +324,13 @@ impl End {
         until_ns: u64,
         next_ns: Option<u64>,
     ) -> io::Result<()> {
-        let now_ns = self.cables.threads.now_ns();
+        let now_ns = self.network.threads.now_ns();
         if now_ns >= until_ns {
             return Err(ErrorKind::WouldBlock.into());
         }
         let until_ns = next_ns.map_or(until_ns, |next_ns| next_ns.min(until_ns));
         let rest = Duration::from_nanos(until_ns.saturating_sub(now_ns).max(1));
-        self.line.wake.wait_for(wires, rest);
+        self.connection.wake.wait_for(wires, rest);
         Ok(())
     }
 
@@ -301,25 +346,28 @@ impl End {
         if count == 0 {
             return Ok(None);
         }
-        let arrives_ns = self.cables.threads.now_ns() + self.cables.latency_ns();
+        let arrives_ns = self.network.threads.now_ns() + self.network.latency_ns();
         // Nothing overtakes what was sent before.
         let before_ns = sent.pieces.back().map_or(0, |(arrives_ns, _)| *arrives_ns);
-        let piece = (arrives_ns.max(before_ns), bytes[..count].to_vec());
+        let piece = (
+            arrives_ns.max(before_ns),
+            self.network.carry(&bytes[..count]),
+        );
         sent.pieces.push_back(piece);
         sent.bytes += count;
-        self.line.wake.notify_all();
+        self.connection.wake.notify_all();
         Ok(Some(count))
     }
 
     fn until_ns(&self, most_ns: &AtomicU64) -> u64 {
-        self.cables.threads.now_ns() + most_ns.load(Ordering::Relaxed)
+        self.network.threads.now_ns() + most_ns.load(Ordering::Relaxed)
     }
 }
 
 impl Socket for End {
     fn read(&self, buf: &mut [u8]) -> io::Result<usize> {
         let until_ns = self.until_ns(&self.read_ns_max);
-        let mut wires = self.line.wires.lock();
+        let mut wires = self.connection.wires.lock();
         loop {
             if wires.is_lost {
                 return Err(ErrorKind::ConnectionReset.into());
@@ -331,7 +379,7 @@ impl Socket for End {
             let other = &mut wires.sent[1 - self.side];
             let mut next_ns = None;
             if let Some((arrives_ns, piece)) = other.pieces.front_mut().filter(|_| hears) {
-                if *arrives_ns <= self.cables.threads.now_ns() {
+                if *arrives_ns <= self.network.threads.now_ns() {
                     let count = buf.len().min(piece.len());
                     buf[..count].copy_from_slice(&piece[..count]);
                     piece.drain(..count);
@@ -339,7 +387,7 @@ impl Socket for End {
                         other.pieces.pop_front();
                     }
                     other.bytes -= count;
-                    self.line.wake.notify_all();
+                    self.connection.wake.notify_all();
                     return Ok(count);
                 }
                 next_ns = Some(*arrives_ns);
@@ -352,7 +400,7 @@ impl Socket for End {
 
     fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let until_ns = self.until_ns(&self.write_ns_max);
-        let mut wires = self.line.wires.lock();
+        let mut wires = self.connection.wires.lock();
         loop {
             if let Some(count) = self.send(&mut wires, bytes)? {
                 return Ok(count);
@@ -362,7 +410,7 @@ impl Socket for End {
     }
 
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        let mut wires = self.line.wires.lock();
+        let mut wires = self.connection.wires.lock();
         Ok(self.send(&mut wires, bytes)?.unwrap_or(0))
     }
 
@@ -377,25 +425,25 @@ impl Socket for End {
     }
 
     fn set_silence_max(&self, silence: Duration) -> io::Result<()> {
-        self.line.wires.lock().silence_ns_max = nanos(silence);
+        self.connection.wires.lock().silence_ns_max = nanos(silence);
         Ok(())
     }
 
     fn shutdown(&self, how: Shutdown) {
-        let mut wires = self.line.wires.lock();
+        let mut wires = self.connection.wires.lock();
         let own = &mut wires.sent[self.side];
         own.ended = true;
         own.left |= how == Shutdown::Both;
         drop(wires);
-        self.line.wake.notify_all();
+        self.connection.wake.notify_all();
     }
 }
 
 impl Drop for End {
     fn drop(&mut self) {
-        let machine = self.line.machines[self.side];
-        if self.cables.state.lock().dark.contains(&machine) {
-            self.line.wires.lock().sent[self.side].vanished = true;
+        let machine = self.connection.machines[self.side];
+        if self.network.state.lock().powered_off.contains(&machine) {
+            self.connection.wires.lock().sent[self.side].vanished = true;
         } else {
             self.shutdown(Shutdown::Both);
         }

@@ -16,10 +16,12 @@ pub struct Options {
     pub voters: u64,
     /// Length of the fault phase, in hundredths of a second.
     pub ticks: u64,
-    /// The longest pause between two misfortunes of one machine, ms.
+    /// The longest pause between two faults of one machine, ms.
     pub calm_ms: u64,
     /// How often, among those, a process is killed. The next ones likewise.
     pub kills: u64,
+    /// A process is stopped gracefully.
+    pub restarts: u64,
     /// A machine loses power.
     pub power: u64,
     /// A machine stops in the midst of what its disk does, and loses power.
@@ -30,8 +32,12 @@ pub struct Options {
     pub disk_errors: u64,
     /// There is no room on the disk for a while.
     pub full_disks: u64,
-    /// Something on the disk of one machine rots while it is down.
-    pub rot: u64,
+    /// Syncs take seconds for a while.
+    pub stalls: u64,
+    /// A file of one machine is damaged.
+    pub damage: u64,
+    /// That machine is wiped, gets an old copy of its disk, or loses its vote.
+    pub data_loss: u64,
     /// The calendar of a machine jumps.
     pub clocks: u64,
     /// The longest pause between two changes of who reaches whom, ms; 0: everybody always does.
@@ -42,6 +48,20 @@ pub struct Options {
     pub transfers_ms: u64,
     /// Of a thousand looks at the history, those after which a part of it is forgotten.
     pub compactions: u64,
+    /// The longest pause between two power losses of all machines, ms; 0 for none.
+    pub blackouts_ms: u64,
+    /// Whether a run of syncs is recorded, and every state recovered that a crash could leave.
+    pub crash_states: bool,
+    /// Whether the operator runs the cluster. The next four need it.
+    pub operator: bool,
+    /// Of a thousand of its effects, those that fail, or whose answer is lost.
+    pub operator_faults: u64,
+    /// Of a thousand of its passes, those that read old objects.
+    pub stale_reads: u64,
+    /// The longest pause until a label is taken off or a pod deleted, ms; 0 for never.
+    pub meddling_ms: u64,
+    /// Whether all members but one are destroyed, and the quorum is recovered.
+    pub disaster: bool,
     /// The longest way between two machines, us.
     pub latency_us: u64,
     /// How long a sync takes, us.
@@ -61,7 +81,17 @@ pub struct Options {
 }
 
 const KINDS: &[Kind<Options>] = kinds! {
-    "rot": rot = 0;
+    "disaster": disaster = false;
+    "meddling": meddling_ms = 0;
+    "stale-reads": stale_reads = 0;
+    "operator-faults": operator_faults = 0;
+    "operator": operator = false;
+    "crash-states": crash_states = false;
+    "data-loss": data_loss = 0;
+    "damage": damage = 0;
+    "blackouts": blackouts_ms = 0;
+    "stalls": stalls = 0;
+    "restarts": restarts = 0;
     "disk-errors": disk_errors = 0;
     "full-disks": full_disks = 0;
     "clocks": clocks = 0;
@@ -78,6 +108,14 @@ const KINDS: &[Kind<Options>] = kinds! {
     "slow-disks": sync_us = 0;
 };
 
+/// The operator runs the clusters of the seeds that are multiples of this; they take longest.
+const OPERATOR_EVERY: u64 = 25;
+
+/// One of `values` in `exists` seeds of a thousand, else 0.
+fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
+    one_of(tape, values) * u64::from(tape.chance(exists))
+}
+
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = " --nodes";
@@ -86,41 +124,57 @@ impl Mixture for Options {
     fn draw(seed: u64) -> Self {
         let mut tape = Tape::new(seed);
         let tape = &mut tape;
-        let voters = one_of(tape, &[1, 3, 3, 3, 5]);
-        Self {
+        let mut options = Self {
             seed,
-            voters,
+            voters: one_of(tape, &[1, 2, 3, 3, 3, 3, 3, 5]),
             ticks: 3000,
-            calm_ms: one_of(tape, &[2000, 5000, 15_000]),
-            kills: some(tape, 600, 10),
-            power: some(tape, 600, 10),
+            calm_ms: one_of(tape, &[3000, 8000, 20_000]),
+            kills: some(tape, 500, 10),
+            restarts: some(tape, 300, 10),
+            power: some(tape, 500, 10),
             stops: some(tape, 500, 10),
-            suspensions: some(tape, 500, 10),
+            suspensions: some(tape, 400, 10),
             disk_errors: some(tape, 300, 10),
             full_disks: some(tape, 200, 10),
-            rot: some(tape, 300, 10),
+            stalls: some(tape, 200, 10),
+            damage: some(tape, 300, 60),
+            data_loss: some(tape, 150, 30),
             clocks: some(tape, 300, 10),
-            cuts_ms: if tape.chance(600) {
-                one_of(tape, &[1000, 5000, 15_000])
-            } else {
-                0
-            },
-            changes_ms: if tape.chance(400) {
-                one_of(tape, &[500, 3000])
-            } else {
-                0
-            },
-            transfers_ms: if tape.chance(300) { 5000 } else { 0 },
+            cuts_ms: maybe(tape, 600, &[1000, 5000, 15_000]),
+            changes_ms: maybe(tape, 300, &[500, 3000]),
+            transfers_ms: maybe(tape, 300, &[1000, 5000]),
             compactions: some(tape, 600, 500),
+            blackouts_ms: maybe(tape, 150, &[30_000]),
+            crash_states: tape.chance(10),
+            operator: seed.is_multiple_of(OPERATOR_EVERY),
+            operator_faults: 0,
+            stale_reads: 0,
+            meddling_ms: 0,
+            disaster: false,
             latency_us: one_of(tape, &[200, 2000, 20_000]),
             sync_us: one_of(tape, &[0, 1000, 10_000, 50_000]),
-            clients: tape.between(1, 5),
+            clients: tape.between(2, 5),
             keys: one_of(tape, &[1, 3, 10]),
-            pause_ms: one_of(tape, &[10, 100, 500]),
-            value_bytes: one_of(tape, &[0, 0, 100, 5000]),
-            kept_entries: one_of(tape, &[1, 20, 5000]),
-            disk_mib: one_of(tape, &[16, 64]),
+            pause_ms: one_of(tape, &[100, 500, 500, 2000]),
+            value_bytes: one_of(tape, &[0, 100, 1000, 5000]),
+            kept_entries: one_of(tape, &[1, 1, 20, 5000]),
+            disk_mib: one_of(tape, &[16, 16, 32]),
+        };
+        // The operator needs longer, and calmer machines, to get anything done.
+        if options.operator {
+            options.ticks *= 2;
+            options.calm_ms *= 4;
+            options.pause_ms *= 2;
+            options.operator_faults = some(tape, 700, 400);
+            options.stale_reads = some(tape, 300, 300);
+            options.meddling_ms = maybe(tape, 400, &[10_000, 30_000]);
+            options.changes_ms = maybe(tape, 700, &[500, 3000]);
+            options.disaster = options.voters >= 3 && tape.chance(250);
         }
+        if options.disaster {
+            (options.changes_ms, options.damage, options.data_loss) = (0, 0, 0);
+        }
+        options
     }
 
     fn kinds() -> &'static [Kind<Self>] {

@@ -5,7 +5,7 @@
 //! schedules its threads, so one seed gives one history.
 //! Must not know: what the threads do.
 
-use super::body::{self, Body, Turn, Work};
+use super::coroutine::{self, Coroutine, Turn, Work};
 use quorate_node::internals::env::sim::Tape;
 use quorate_node::internals::env::sim::threads::{Scheduler, ThreadId, install};
 use quorate_node::internals::env::{Clock, Rng, Timer};
@@ -31,7 +31,7 @@ const TURNS_PER_MOMENT_MAX: u64 = 1_000_000;
 struct Thread {
     process: Process,
     /// Not here while it runs.
-    body: Option<Body>,
+    coroutine: Option<Coroutine>,
     /// When it runs next, unless somebody wakes it earlier.
     due: Option<Due>,
     /// Somebody has woken it since it began to rest.
@@ -152,7 +152,7 @@ impl Threads {
         state.next += 1;
         let thread = Thread {
             process,
-            body: Some(Body::with(work)),
+            coroutine: Some(Coroutine::with(work)),
             due: None,
             woken: false,
         };
@@ -184,31 +184,31 @@ impl Threads {
             return;
         }
         let thread = state.threads.get_mut(&id).expect("as above");
-        let mut body = thread.body.take().expect("one runs at a time");
+        let mut coroutine = thread.coroutine.take().expect("one runs at a time");
         state.running = (id, process);
         state.hash = state.hash.rotate_left(5) ^ next.0.wrapping_mul(id.0);
         drop(state);
-        let turn = body.run();
-        self.put_back(id, body, turn);
+        let turn = coroutine.run();
+        self.put_back(id, coroutine, turn);
     }
 
-    fn put_back(&self, id: ThreadId, body: Body, turn: Turn) {
+    fn put_back(&self, id: ThreadId, coroutine: Coroutine, turn: Turn) {
         let mut state = self.state();
         state.running = (ThreadId(0), Process::default());
         if turn == Turn::Ended {
             state.forget(id);
-            body.retire();
+            coroutine.retire();
         } else if let Some(thread) = state.threads.get_mut(&id) {
-            thread.body = Some(body);
+            thread.coroutine = Some(coroutine);
         }
     }
 
-    /// A process that runs nothing until [`Threads::go_on`]; others do not notice.
+    /// A process that runs nothing until [`Threads::resume`]; others do not notice.
     pub fn stop(&self, process: Process) {
         self.state().stopped.insert(process);
     }
 
-    pub fn go_on(&self, process: Process) {
+    pub fn resume(&self, process: Process) {
         let mut state = self.state();
         state.stopped.remove(&process);
         let missed = std::mem::take(&mut state.missed);
@@ -237,10 +237,10 @@ impl Threads {
         let mut state = self.state();
         let found = state.threads.iter_mut().rev().find_map(|(id, thread)| {
             let belongs = thread.process == process;
-            let body = thread.body.take_if(|_| belongs)?;
-            Some((*id, body, thread.due.take()))
+            let coroutine = thread.coroutine.take_if(|_| belongs)?;
+            Some((*id, coroutine, thread.due.take()))
         });
-        let Some((id, body, due)) = found else {
+        let Some((id, coroutine, due)) = found else {
             return false;
         };
         if let Some(due) = due {
@@ -248,7 +248,7 @@ impl Threads {
         }
         let running = std::mem::replace(&mut state.running, (id, process));
         drop(state);
-        body.end();
+        coroutine.end();
         let mut state = self.state();
         state.running = running;
         state.forget(id);
@@ -324,7 +324,7 @@ impl Scheduler for Door {
             state.set_due(id, after_ns);
         }
         drop(state);
-        body::rest();
+        coroutine::rest();
         let state = self.0.state();
         state.threads.get(&id).is_some_and(|thread| thread.woken)
     }
@@ -378,9 +378,13 @@ impl Clock for MachineClock {
 
     fn timer(&self, duration: Duration) -> Timer {
         let after_ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        let now_ns = self.threads.now_ns();
         Box::pin(Alarm {
             threads: Arc::clone(&self.threads),
-            due_ns: self.threads.now_ns().saturating_add(after_ns),
+            due: (
+                now_ns.saturating_add(after_ns),
+                self.threads.state().tape.next_u64(),
+            ),
         })
     }
 }
@@ -388,7 +392,13 @@ impl Clock for MachineClock {
 /// Ends when its time has come.
 struct Alarm {
     threads: Arc<Threads>,
-    due_ns: u64,
+    due: Due,
+}
+
+impl Drop for Alarm {
+    fn drop(&mut self) {
+        self.threads.state().alarms.remove(&self.due);
+    }
 }
 
 impl Future for Alarm {
@@ -396,12 +406,10 @@ impl Future for Alarm {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.threads.state();
-        if state.now_ns >= self.due_ns {
+        if state.now_ns >= self.due.0 {
             return Poll::Ready(());
         }
-        let order = state.tape.next_u64();
-        let waker = context.waker().clone();
-        state.alarms.insert((self.due_ns, order), waker);
+        state.alarms.insert(self.due, context.waker().clone());
         Poll::Pending
     }
 }

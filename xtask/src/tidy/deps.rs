@@ -50,6 +50,8 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
             "http::",
             "h2::",
             "hyper::",
+            "std::thread",
+            "tokio::task",
             "tokio::net",
             "tokio::time",
             "std::fs",
@@ -123,6 +125,14 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
             "crate::transport",
             "tokio",
             "tonic",
+            "http::",
+            "std::thread",
+            "env::threads",
+            "Clock",
+            "Instant",
+            "SystemTime",
+            "std::fs",
+            "std::net",
         ],
         "kv is the deterministic state machine: time and IDs arrive in the command",
     ),
@@ -223,6 +233,7 @@ const OPERATOR: &[&str] = &[
     "reconcile",
     "platform",
     "process",
+    "sim",
 ];
 
 /// Packages that `Cargo.lock` may hold at most; rises only with a reason in the commit.
@@ -246,7 +257,9 @@ pub fn raft_is_pure() -> Result<Vec<Finding>> {
             found.push(format!("raft/src/lib.rs: `{attribute}` is missing"));
         }
     }
-    for path in shell::files("raft/src", ".rs")? {
+    // The marks are counted for the simulator alone, and nothing in the core reads them.
+    let files = shell::files("raft/src", ".rs")?.into_iter();
+    for path in files.filter(|path| !path.ends_with("marks.rs")) {
         let text = shell::read(&path)?;
         for word in [
             "Cell<",

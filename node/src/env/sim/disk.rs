@@ -6,6 +6,7 @@
 //! Cheap to clone: clones are the same disk. Everything drawn comes from the seed.
 //! Caveat: of several unsynced writes to one sector, only the last may survive.
 
+mod crash;
 mod door;
 mod file;
 
@@ -62,9 +63,10 @@ struct Inode {
     dirty: BTreeSet<usize>,
     unreadable: BTreeSet<usize>,
     locked: bool,
+    handles: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Node {
     Dir,
     File(u64),
@@ -183,17 +185,10 @@ impl SimDisk {
     pub fn fork(&self, seed: u64) -> Self {
         let mut state = self.lock().clone();
         state.rng = Tape::new(seed);
-        for inode in state.inodes.values_mut() {
-            inode.locked = false;
-        }
+        state.close_all();
         Self {
             state: Arc::new(Mutex::new(state)),
         }
-    }
-
-    /// Power is lost and comes back: only what a crash leaves is there, open files are dead.
-    pub fn crash(&self) {
-        self.lock().crash();
     }
 
     /// As [`SimDisk::crash`], but nothing is drawn: what is left depends on `loss` alone.
@@ -216,9 +211,7 @@ impl SimDisk {
         let mut state = self.lock();
         state.life += 1;
         state.stop_after = None;
-        for inode in state.inodes.values_mut() {
-            inode.locked = false;
-        }
+        state.close_all();
     }
 
     pub fn has_fault(&self) -> bool {
@@ -490,58 +483,21 @@ impl State {
         Ok(())
     }
 
-    fn crash(&mut self) {
-        let mut rng = self.rng.clone();
-        for inode in self.inodes.values_mut() {
-            inode.crash(&mut rng);
-        }
-        self.crash_names(&mut rng);
-        self.rng = rng;
-        self.life += 1;
-        self.stop_after = None;
-        self.faults.clear();
-        let live: BTreeSet<u64> = self
-            .names
-            .values()
-            .filter_map(|node| match node {
-                Node::File(number) => Some(*number),
-                Node::Dir => None,
-            })
-            .collect();
-        self.inodes.retain(|number, _| live.contains(number));
+    /// Frees the files that have no name, not even after a crash, and that nobody holds open.
+    fn free_unlinked(&mut self) {
+        let pending = self.changes.iter().filter_map(|change| match change {
+            Change::Put(_, node) => Some(node),
+            Change::Remove(_) | Change::Rename(..) => None,
+        });
+        let named = self.names.values().chain(self.durable_names.values());
+        let named: BTreeSet<&Node> = named.chain(pending).collect();
+        self.inodes
+            .retain(|number, inode| inode.handles > 0 || named.contains(&Node::File(*number)));
     }
 
-    /// Changes that share names form a chain, of which a prefix survives; chains are independent.
-    fn crash_names(&mut self, rng: &mut Tape) {
-        let changes = std::mem::take(&mut self.changes);
-        let mut chains: Vec<(BTreeSet<String>, Vec<Change>)> = Vec::new();
-        for change in changes {
-            let names = change.names().into_iter().flatten().map(str::to_owned);
-            let mut names: BTreeSet<String> = names.collect();
-            let mut members = Vec::new();
-            for (own, old) in std::mem::take(&mut chains) {
-                if own.is_disjoint(&names) {
-                    chains.push((own, old));
-                } else {
-                    names.extend(own);
-                    members.extend(old);
-                }
-            }
-            members.push(change);
-            chains.push((names, members));
+    fn close_all(&mut self) {
+        for inode in self.inodes.values_mut() {
+            (inode.locked, inode.handles) = (false, 0);
         }
-        for (_, chain) in chains {
-            let kept = rng.below(chain.len() as u64 + 1) as usize;
-            for change in &chain[..kept] {
-                change.carry_out(&mut self.durable_names);
-            }
-        }
-        // A file whose directory did not survive is gone with it.
-        let names = self.durable_names.clone();
-        self.durable_names.retain(|name, _| {
-            name.rsplit_once('/')
-                .is_none_or(|(dir, _)| names.contains_key(dir))
-        });
-        self.names.clone_from(&self.durable_names);
     }
 }

@@ -6,7 +6,7 @@
 use crate::kv::{Applied, Fatal, OpKind, RequestId, Response};
 use crate::member::core::Core;
 use crate::member::core::backlog::Retained;
-use quorate_raft::{Entry, EntryId, LogIndex, Payload};
+use quorate_raft::{Entry, EntryId, LogIndex, Payload, mark};
 
 /// Entries applied before the loop looks at its inbox again.
 const APPLY_BATCH_MAX: usize = 1024;
@@ -38,7 +38,11 @@ impl Core {
             let answer = if is_contained {
                 None
             } else {
-                self.apply_one(&entry)?
+                let answer = self.apply_one(&entry)?;
+                // The simulator compares these between members.
+                let (index, digest) = (entry.id.index.0, self.store.digest());
+                tracing::trace!(target: "applied", index, digest);
+                answer
             };
             if let Some((_, applied)) = &answer {
                 on_applied(applied.kind, applied.result.is_ok());
@@ -200,6 +204,7 @@ impl Core {
             return Ok(false);
         };
         for entry in entries {
+            mark!("history: entries are applied again");
             // Who waited for an answer has had it.
             self.apply_one(&entry)?;
         }

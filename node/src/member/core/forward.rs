@@ -10,7 +10,7 @@ use crate::member::core::Core;
 use crate::member::core::proposals::ForwardedProposal;
 use crate::member::types::RequestError;
 use crate::peer::{ForwardRefusal, PeerMessage};
-use quorate_raft::{MemberId, ProposeError, Term};
+use quorate_raft::{MemberId, ProposeError, Term, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -64,6 +64,7 @@ impl Core {
     ) {
         let error = match why {
             ForwardRefusal::NotLeader => {
+                mark!("proposal: forwarded to a former leader");
                 self.proposals.mark_unsent(counters, term);
                 self.refused_in = Some(term);
                 return;
@@ -80,6 +81,7 @@ impl Core {
                 RequestError::TooManyRequests
             }
         };
+        mark!("proposal: the leader has no room");
         self.proposals.refuse(counters, term, &error);
     }
 

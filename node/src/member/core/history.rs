@@ -10,7 +10,7 @@
 use crate::member::core::{Core, Healing};
 use crate::member::types::CanStop;
 use crate::peer::PeerMessage;
-use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted};
+use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
 
 /// First pause between two requests for a history, ms; doubles up to the maximum.
 const ASK_MS_MIN: u64 = 1_000;
@@ -23,6 +23,7 @@ impl Core {
         }
         let Some(damage) = self.store().reader().damage() else {
             if self.healing.take().is_some() {
+                mark!("history: replaced while running");
                 self.counts.history_replaced += 1;
                 tracing::info!("the damaged history was replaced by that of the leader");
             }
@@ -56,6 +57,7 @@ impl Core {
         healing.ask_ms = now_ms + healing.pause_ms;
         healing.pause_ms = (healing.pause_ms * 2).min(ASK_MS_MAX);
         if self.leads() {
+            mark!("history: damaged on the leader");
             self.hand_over();
         } else {
             self.ask_for_history();

@@ -6,7 +6,7 @@ use crate::member::core::calls::RunningTransfer;
 use crate::member::core::input::AdminReply;
 use crate::member::core::{Core, PROMOTE_LAG_MAX};
 use crate::member::types::{AdminError, CanStop};
-use quorate_raft::{MemberId, PeerStatus, TransferError};
+use quorate_raft::{MemberId, PeerStatus, TransferError, mark};
 
 impl Core {
     pub(super) fn transfer(&mut self, to: Option<u64>, reply: AdminReply<u64>) {
@@ -115,6 +115,7 @@ impl Core {
                 reason: String::new(),
             });
         }
+        mark!("stop: would cost the quorum");
         let reason = format!(
             "without member {id:x}, {left} of {} voters would be healthy and {needed} are needed",
             voters.len()

@@ -11,7 +11,7 @@ use crate::kv::Applied;
 use crate::kv::command::stamp;
 use crate::member::core::input::ProposeReply;
 use crate::member::types::RequestError;
-use quorate_raft::Term;
+use quorate_raft::{Term, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -122,6 +122,7 @@ impl Proposals {
     pub fn term_applied(&mut self, term: Term) {
         for (counter, proposal) in &mut self.all {
             if proposal.sent.is_some_and(|sent| sent < term) {
+                mark!("proposal: repeated in a newer term");
                 proposal.sent = None;
                 self.unsent.insert(*counter);
             }
@@ -138,6 +139,7 @@ impl Proposals {
             .map(|(counter, _)| *counter)
             .collect();
         for counter in lost {
+            mark!("proposal: overtaken by a snapshot");
             self.answer(counter, Err(RequestError::LeaderChanged));
         }
     }
@@ -179,6 +181,7 @@ impl Proposals {
             .collect();
         let count = late.len();
         for (counter, error) in late {
+            mark!("proposal: expires");
             self.answer(counter, Err(error));
         }
         count

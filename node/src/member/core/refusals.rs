@@ -16,7 +16,7 @@
 use crate::member::core::Core;
 use crate::member::core::verdict::{Said, Verdict, judge};
 use crate::peer::HelloRefusal;
-use quorate_raft::MemberId;
+use quorate_raft::{MemberId, mark};
 
 impl Core {
     /// A peer that was dialled has refused this member, or one has called with a proof against it.
@@ -66,6 +66,7 @@ impl Core {
             return;
         }
         self.verdict = verdict;
+        mark!("life: doubted by a peer", verdict == Verdict::StayOut);
         match verdict {
             Verdict::TakePart => tracing::info!("this member takes part again"),
             Verdict::StayOut => tracing::error!(
@@ -76,6 +77,7 @@ impl Core {
             ),
             Verdict::Removed => {
                 tracing::warn!("most of the other voters say that this member was removed");
+                mark!("life: peers tell of its removal");
                 self.removed = true;
             }
             Verdict::Stale => tracing::error!(

@@ -9,7 +9,7 @@
 //! [`Repair`]: quorate_raft::Repair
 
 use crate::member::core::Core;
-use quorate_raft::{Entry, LogIndex};
+use quorate_raft::{Entry, LogIndex, mark};
 
 impl Core {
     pub fn is_repairing(&self) -> bool {
@@ -74,6 +74,7 @@ impl Core {
             proof.is_some_and(|proof| proof <= durable),
             "a repair ended with the log durable up to {durable} and its proof at {proof:?}"
         );
+        mark!("repair: ends");
         self.raft.repaired(&mut self.out);
     }
 }

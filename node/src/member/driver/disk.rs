@@ -12,7 +12,7 @@ use crate::member::driver::turns::Turns;
 use crate::member::reply::Reply;
 use crate::metrics::Metrics;
 use crate::storage::{Error, Wal};
-use quorate_raft::{EntryId, LogIndex, Persist, PersistId, SnapshotMeta};
+use quorate_raft::{EntryId, LogIndex, Persist, PersistId, SnapshotMeta, mark};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -315,6 +315,7 @@ impl Owner {
                     if !self.lacks_room.swap(true, Ordering::Relaxed) {
                         tracing::error!(%error, "the log waits for space");
                     }
+                    mark!("log: waits for space");
                     sleep(NO_SPACE_WAIT);
                 }
                 other => {

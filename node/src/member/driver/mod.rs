@@ -46,6 +46,7 @@ use crate::member::reply::Reply;
 use crate::member::types::{MemberStatus, RequestError};
 use crate::metrics::{ApplyTimes, Metrics};
 use crate::transport::Transport;
+use quorate_raft::mark;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -195,6 +196,7 @@ impl Driver {
         let clock_ns = self.shared.clock.monotonic_ns();
         let (now_ns, stood_ns) = self.time.look(clock_ns);
         if stood_ns / 1_000_000 > self.core.config().election_ms {
+            mark!("driver: wakes from a pause");
             let stood_ms = stood_ns / 1_000_000;
             tracing::warn!(stood_ms, "this process did not run for a while");
         }
@@ -270,6 +272,7 @@ impl Driver {
         self.resume_transfers();
         self.core.maybe_heal();
         if let Some(failure) = self.core.store().log().failure() {
+            mark!("history: stops after an error");
             return Err(Ended::Failed(format!(
                 "the history of this member does not become durable any more; start the member \
                  again, which repairs it: {failure}"
@@ -295,6 +298,7 @@ impl Driver {
         }
         let hung_ms = stalled_ms.min(now_ms - self.lacked_room_ms);
         if hung_ms > STALL_MS_MAX.max(5 * election_ms) {
+            mark!("driver: ends for a disk that hangs");
             return Err(Ended::Failed(format!(
                 "the log has not been synced for {stalled_ms} ms: the disk of the data directory \
                  hangs; replace it, then start the member again"
@@ -302,6 +306,7 @@ impl Driver {
         }
         let in_trouble = is_short || stalled_ms > election_ms;
         if in_trouble && !self.trouble_handled && self.core.leads() {
+            mark!("driver: hands over for its disk");
             self.trouble_handled = true;
             tracing::error!(
                 stalled_ms,

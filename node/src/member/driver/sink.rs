@@ -16,7 +16,7 @@ use crate::metrics::{Metrics, PeerMetrics};
 use crate::peer::{ForwardRefusal, HelloRefusal, PeerLife, PeerMessage, PeerStart};
 use crate::storage::{PeerDecision, PeerRefusal, PeersSeen};
 use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
-use quorate_raft::MemberId;
+use quorate_raft::{MemberId, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,6 +196,7 @@ impl Sink for PeerSink {
             Ok(PeerDecision::Unseen) => return Err(HelloRefusal::Unconfirmed),
             Ok(PeerDecision::Refuse(why)) => why,
             Err(error) => {
+                mark!("peer: cannot be remembered");
                 tracing::error!(%error, "cannot remember the life of a peer");
                 return Err(HelloRefusal::Busy);
             }

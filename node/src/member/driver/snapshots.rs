@@ -18,7 +18,7 @@ use crate::member::driver::{Driver, Ended};
 use crate::member::reply::Reply;
 use crate::transport::SnapshotTurn;
 use prometheus::IntGauge;
-use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term};
+use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term, mark};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,7 +143,16 @@ impl Driver {
         let judged = self.core.judge_snapshot(from, term, meta);
         if let Err(why) = full.map_or(judged, Err) {
             tracing::warn!(from = %MemberId(from), last = %meta.last, why, "not installed");
-            snapshot.done.send(LogIndex(0));
+            mark!("snapshot: refused on arrival");
+            // A leader that has missed the end of an earlier transfer must hear that all of it is
+            // here, or it sends the same snapshot for ever.
+            let is_held = !self.core.follows_snapshot(meta);
+            let held = if is_held {
+                meta.last.index
+            } else {
+                LogIndex(0)
+            };
+            snapshot.done.send(held);
             return Ok(());
         }
         // The term is durable before the state that names it, and what came before the snapshot

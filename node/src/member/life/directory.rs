@@ -16,7 +16,9 @@ use crate::member::life::error::LifeError;
 use crate::member::life::genesis::WAL_DIR;
 use crate::storage::revision_log::{Installed, Opened, Options};
 use crate::storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
-use quorate_raft::{Entry, EntryId, LogIndex, MemberId, Payload, Repair, Restored, SnapshotMeta};
+use quorate_raft::{
+    Entry, EntryId, LogIndex, MemberId, Payload, Repair, Restored, SnapshotMeta, mark,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -156,6 +158,7 @@ impl Directory {
         if lost && !self.has_other_voters(recovered) {
             return Err(LifeError::SingleVoterWithoutState { damage });
         }
+        mark!("history: rebuilt from the log", !lost);
         let from = if lost { "a snapshot" } else { "the log" };
         tracing::error!(
             damage,
@@ -227,6 +230,7 @@ pub fn follow_snapshot(
     if meta.last.index <= base || held {
         return Ok(());
     }
+    mark!("snapshot: an installation was interrupted");
     wal.save_base(&meta)?;
     recovered.entries.clear();
     recovered.base = Some(meta);
@@ -261,6 +265,7 @@ pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> 
         // log itself, or by the state machine when the log has its very last entry.
         let confirmed = applied == base || entries.iter().any(|entry| entry.id == applied);
         if confirmed {
+            mark!("repair: the state confirms the log");
             commit = commit.max(applied.index);
         }
         commit = commit.max(base.index);

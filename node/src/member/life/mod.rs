@@ -30,6 +30,7 @@ use crate::metrics::Metrics;
 use crate::peer::url::authority;
 use crate::storage::{DataDir, Identity, PeersSeen, Recovered, Wal};
 use crate::transport::{Dialer, Transport};
+use quorate_raft::mark;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -129,6 +130,7 @@ impl Lifecycle {
                         continue;
                     }
                     Ended::Stale => {
+                        mark!("life: stays out for good");
                         self.dir.mark_stale()?;
                         continue;
                     }
@@ -218,6 +220,7 @@ impl Lifecycle {
                             reply.send(Err(refused));
                             continue;
                         }
+                        mark!("life: begins an epoch");
                         // There is no way back from here: running the member completes it.
                         self.dir.begin_recovery(recover.epoch)?;
                         reply.send(Ok(()));

@@ -19,6 +19,7 @@ use super::{Installed, Options};
 use crate::env::{Disk, File, OpenMode, read_full};
 use crate::storage::error::Error;
 use crate::storage::space::is_short;
+use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -316,6 +317,7 @@ fn prepare(disk: &dyn Disk, dir: &str, contents: &Contents, manifest: &[u8]) -> 
     useful.insert(MANIFEST.to_owned());
     for name in disk.list(&incoming).map_err(Error::read(&incoming))? {
         if !useful.contains(&name) {
+            mark!("snapshot: parts of an older one go");
             let path = format!("{incoming}/{name}");
             disk.remove(&path).map_err(Error::write("remove", &path))?;
         }
@@ -349,6 +351,7 @@ fn find_part(
             let file = file.map_err(Error::read(&path))?;
             let present = present_chunks(file.as_ref(), &path, described, beat)?;
             if present.iter().all(|present| *present) {
+                mark!("snapshot: a segment is here already");
                 return Ok(Part { path, present });
             }
             disk.remove(&path)
@@ -358,6 +361,10 @@ fn find_part(
     let path = format!("{incoming}/{}", part_name(nonce));
     let file = disk.open(&path, OpenMode::OpenOrCreate);
     let file = file.map_err(|e| aborted(Error::write("create", &path)(e)))?;
+    mark!(
+        "snapshot: a transfer resumes",
+        file.len().is_ok_and(|len| len > 0)
+    );
     // The sender seals its last segment anew for every snapshot, longer or shorter than before. The
     // records in it stay the same, and so do most of its chunks.
     if file.len().map_err(Error::read(&path))? > described.len {
@@ -376,7 +383,7 @@ fn present_chunks(
     beat: Beat<'_>,
 ) -> Result<Vec<bool>, Error> {
     let len = file.len().map_err(Error::read(path))?;
-    let mut buffer = vec![0; CHUNK_BYTES];
+    let mut buffer = seal::chunk_buffer(described.len);
     let mut present = vec![false; described.sums.len()];
     for (number, (sum, present)) in described.sums.iter().zip(&mut present).enumerate() {
         let offset = (number * CHUNK_BYTES) as u64;

@@ -30,7 +30,7 @@ use crate::env::threads::spawn;
 use crate::env::{Disk, File, OpenMode};
 use crate::storage::error::Error;
 use crate::storage::space::segment_bytes_max;
-use quorate_raft::LogIndex;
+use quorate_raft::{LogIndex, mark};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -234,6 +234,7 @@ pub(super) fn open_listed(
         what,
     };
     if !disk.exists(path).map_err(Error::read(path))? {
+        mark!("history: a segment is missing");
         return Err(corrupt("segment, which is missing"));
     }
     let file = disk.open(path, mode).map_err(Error::read(path))?;
@@ -293,6 +294,7 @@ fn open_active(
     })?;
     gathered.mark = tail.mark.or(gathered.mark);
     if tail.end < len {
+        mark!("history: a torn end is cut off");
         file.set_len(tail.end).map_err(Error::write("cut", &path))?;
         file.sync_all().map_err(Error::write("sync", &path))?;
     }
@@ -350,6 +352,7 @@ pub(super) fn examine_tail(
             Step::Bad { what } => break Some(what),
             Step::Frame(found) => match found.header.kind {
                 Kind::Index | Kind::Chunks => {
+                    mark!("history: a seal was interrupted");
                     // A footer is begun only once all records before it are durable.
                     proved = proved.max(found.offset);
                     break None;
@@ -378,6 +381,7 @@ pub(super) fn examine_tail(
     // `end` is what is kept. Marks are what is synced up to, so that keeping less than what is
     // proved means that something before `proved` is bad or missing.
     if tail.end < proved {
+        mark!("history: synced bytes are damaged");
         let what = bad.unwrap_or("bytes written before, which are missing");
         return Err(segment.corrupt(position, what));
     }

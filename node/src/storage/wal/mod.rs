@@ -34,7 +34,7 @@ use crate::env::{Disk, File};
 use files::Files;
 use fold::SegmentState;
 use quorate_raft::{
-    Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, SnapshotMeta,
+    Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, SnapshotMeta, mark,
 };
 use record::{Kind, Seed, Stamp, record_bytes};
 use segment::{BLOCK_BYTES, Start};
@@ -231,6 +231,7 @@ impl Wal {
         check_membership(&meta.membership)?;
         self.guarded(|wal| {
             if wal.shape.contains(meta.last) {
+                mark!("log: holds the snapshot's last entry");
                 return wal.sync_file();
             }
             let header = segment::header_bytes(membership_bytes_max(&meta.membership));
@@ -257,6 +258,7 @@ impl Wal {
                 // The segment is full; the next one takes the record.
                 return Ok(());
             }
+            mark!("log: segments are released");
             wal.put(Kind::Release, at(u64::from(oldest)), |_| {})?;
             wal.write()?;
             wal.data_end = wal.end;
@@ -343,6 +345,7 @@ impl Wal {
         if let Err(error) = &result
             && error.is_fatal()
         {
+            mark!("log: stops after an error");
             self.stopped = Some(error.to_string());
         }
         result

@@ -18,7 +18,7 @@ use crate::storage::recovery::{
 };
 use crate::storage::space::segment_bytes_max;
 use crate::storage::twin::{self, Claim, Twin};
-use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta};
+use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -92,6 +92,11 @@ pub(crate) fn load(
     };
     let slots = twin::Found::read(disk, &format!("{dir}/{VOTE_FILE}"), Some(log_id), mode)?;
     let slots_found = describe(&slots);
+    mark!("vote: one copy is bad", slots_found == SlotsFound::OneBad);
+    mark!(
+        "vote: the copies differ",
+        slots_found == SlotsFound::Different
+    );
     let hard_state = slots
         .newest()
         .map(|record: &twin::Record<HardState>| record.content);
@@ -175,6 +180,7 @@ fn read_segment(
     for start in (0..bytes.len()).step_by(PIECE) {
         let end = (start + PIECE).min(bytes.len());
         if read_full(&*file, &mut bytes[start..end], start as u64).is_err() {
+            mark!("log: a block is unreadable");
             bytes[start..end].fill(0xff);
         }
     }
@@ -307,6 +313,7 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
         })
     };
     if found.slots_row.verdict == SlotsVerdict::Refuse {
+        mark!("vote: lost");
         return lost(found.slots_row.label.to_owned());
     }
     let (written, now) = (found.survey.incarnation, options.incarnation);
@@ -406,6 +413,7 @@ fn begin_anew(
     shape: &LogShape,
 ) -> Result<(files::Begun, u32), Error> {
     let damaged = !found.survey.segments.is_empty();
+    mark!("log: resumes behind damage", damaged);
     let id = files.next_id();
     let header = SegmentHeader {
         log_id: options.log_id,
@@ -448,6 +456,7 @@ fn reopen(
         .open(&path, OpenMode::Existing)
         .context("open", shown)?;
     if last.scan.tail_is_dirty {
+        mark!("log: a torn end is cut off");
         let zeros = vec![0; PIECE];
         let mut at = u64::from(last.scan.end);
         while at < last.scan.file_bytes {

@@ -6,6 +6,7 @@ use super::record::{Item, Position};
 use super::scan::Scan;
 use super::segment::Start;
 use crate::storage::recovery::{self, Evidence, Flaw, Place, Row, Verdict};
+use quorate_raft::mark;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Judged {
@@ -46,6 +47,7 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
     }
     survey.watermark = survey.watermark.max(copy.unwrap_or_default());
     if is_void(&scans, survey.watermark) {
+        mark!("log: a roll was interrupted");
         survey.void = scans.pop().map(|scan| scan.id);
     }
     let oldest = oldest(&scans, survey.watermark);
@@ -72,6 +74,10 @@ pub(crate) fn survey(mut scans: Vec<Scan>, copy: Option<Position>, log_expected:
             Place::Earlier
         };
         let row = row_of(&scan, place, survey.watermark);
+        mark!(
+            "log: an earlier segment is damaged",
+            row.is_some() && place == Place::Earlier
+        );
         survey.segments.push(Judged { scan, place, row });
     }
     survey
@@ -128,6 +134,7 @@ fn fill_holes(scans: &mut Vec<Scan>, first: u32, last: u32) {
 /// decide how much is allocated.
 fn push_missing(whole: &mut Vec<Scan>, from: u32, to: u32) {
     if from < to {
+        mark!("log: a segment is missing");
         whole.push(Scan::missing(from));
     }
 }
@@ -147,6 +154,9 @@ fn mark_gaps(scans: &mut [Scan]) {
 
 fn row_of(scan: &Scan, place: Place, watermark: Position) -> Option<&'static Row> {
     let flaw = scan.flaw?;
+    mark!("log: a bad segment header", flaw == Flaw::BadHeader);
+    mark!("log: a bad payload", flaw == Flaw::BadPayload);
+    mark!("log: records behind a bad one", !scan.later.is_empty());
     Some(recovery::judge(&Evidence {
         place,
         flaw,

@@ -1,10 +1,9 @@
 //! `committed-immutable`, `committed-on-quorum`, `commit-current-term`, `commit-monotone`.
 
-use super::{Checks, Hosts};
+use super::{Checks, Hosts, is_quorum};
 use crate::core::machine::fingerprint;
 use crate::violation::{Violation, ensure};
 use quorate_raft::{EntryId, LogIndex, MemberId, Membership, RoleKind};
-use std::collections::BTreeSet;
 
 impl Checks {
     /// Looks at what a member has committed since it was looked at last.
@@ -63,23 +62,13 @@ fn on_quorum(
     membership: &Membership,
     hosts: &Hosts,
 ) -> Result<(), Violation> {
-    for half in [&membership.voters, &membership.outgoing] {
-        let held = holders(half, entry, hosts);
-        ensure(
-            half.is_empty() || held * 2 > half.len(),
-            "committed-on-quorum",
-            || format!("{id} commits entry {entry}, which is on {held} of the disks of {half:?}"),
-        )?;
-    }
-    Ok(())
-}
-
-fn holders(half: &BTreeSet<MemberId>, entry: EntryId, hosts: &Hosts) -> usize {
-    half.iter()
-        .filter(|id| {
-            hosts
-                .get(id)
-                .is_some_and(|host| host.store.durable().holds(entry))
-        })
-        .count()
+    let holds = |voter: &MemberId| {
+        hosts
+            .get(voter)
+            .is_some_and(|host| host.store.durable().holds(entry))
+    };
+    ensure(is_quorum(membership, holds), "committed-on-quorum", || {
+        let holders: Vec<_> = hosts.keys().filter(|id| holds(id)).collect();
+        format!("{id} commits entry {entry}, which is on the disks of {holders:?}: {membership:?}")
+    })
 }

@@ -1,4 +1,5 @@
-//! `config-from-log`, `one-pending-config`, `config-after-own-term`, `snapshot-committed`.
+//! `config-from-log`, `one-pending-config`, `config-after-own-term`, `config-reachable`,
+//! `snapshot-committed`.
 
 use super::Checks;
 use crate::core::host::Running;
@@ -39,6 +40,16 @@ impl Checks {
                 entry.id
             )
         })?;
+        let answered = membership.voters.iter().filter(|voter| {
+            let link = self.links.get(&(id, entry.id.term, **voter));
+            **voter == id || link.is_some_and(|link| link.has_answered)
+        });
+        let is_reachable = answered.count() * 2 > membership.voters.len();
+        ensure(
+            is_reachable || membership.voters == before.voters,
+            "config-reachable",
+            || format!("{id} appends {membership:?}, of which no majority has ever answered it"),
+        )?;
         let leaves = before.outgoing.is_empty()
             || (membership.outgoing.is_empty() && membership.voters == before.voters);
         ensure(leaves, "one-pending-config", || {

@@ -1,7 +1,7 @@
 //! `one-leader-per-term`, `vote-once`, `grant-log-check`, `leader-completeness`,
-//! `no-learner-campaign`.
+//! `no-learner-campaign`, `elected-by-quorum`.
 
-use super::Checks;
+use super::{Checks, is_quorum};
 use crate::core::host::Running;
 use crate::violation::{Violation, ensure};
 use quorate_raft::{EntryId, Envelope, HardState, MemberId, Message, Persist, RoleKind, Term};
@@ -33,6 +33,14 @@ impl Checks {
         ensure(first == id, "one-leader-per-term", || {
             format!("{first} and {id} both led term {term}")
         })?;
+        let (membership, _) = running.memory.newest_membership();
+        let has_voted =
+            |voter: &MemberId| *voter == id || self.votes.get(&(*voter, term)) == Some(&id);
+        ensure(
+            is_quorum(membership, has_voted),
+            "elected-by-quorum",
+            || format!("{id} leads term {term} without the votes of a quorum of {membership:?}"),
+        )?;
         let base = running.memory.base.last.index;
         for (index, (committed, _)) in self.committed.range(base.next()..) {
             ensure(

@@ -10,6 +10,7 @@ impl Checks {
     /// A message leaves its sender, whose disk holds `durable`.
     pub fn sent(&mut self, envelope: &Envelope, durable: &Durable) -> Result<(), Violation> {
         self.vote(envelope)?;
+        self.resent(envelope)?;
         let on_disk = durable.hard_state;
         let missing = match &envelope.message {
             // Pre-votes promise nothing.

@@ -9,9 +9,10 @@ mod elections;
 mod logs;
 mod messages;
 mod requests;
+mod steps;
 
 use crate::core::host::Host;
-use quorate_raft::{EntryId, LogIndex, MemberId, Term};
+use quorate_raft::{EntryId, LogIndex, MemberId, Membership, Term};
 use std::collections::BTreeMap;
 
 /// Every member of the simulation.
@@ -34,10 +35,19 @@ pub struct Checks {
     rounds: BTreeMap<(MemberId, Term, u64), u64>,
     /// The newest round of a leader that each member's answer has reached it for.
     answers: BTreeMap<(MemberId, Term), BTreeMap<MemberId, u64>>,
+    /// By leader, term and peer.
+    links: BTreeMap<(MemberId, Term, MemberId), steps::Link>,
     /// Digest of the machine after each index.
     digests: BTreeMap<LogIndex, u64>,
     /// Where each acknowledged request stands.
     pub acknowledged: BTreeMap<u64, LogIndex>,
     /// Highest index at which a request was acknowledged so far.
     pub floor: LogIndex,
+}
+
+/// Whether those that count are a majority of the voters, of both halves while joint.
+fn is_quorum(membership: &Membership, counts: impl Fn(&MemberId) -> bool) -> bool {
+    let mut halves = [&membership.voters, &membership.outgoing].into_iter();
+    halves
+        .all(|half| half.is_empty() || half.iter().filter(|id| counts(id)).count() * 2 > half.len())
 }

@@ -1,6 +1,6 @@
 //! `read-floor`, `nothing-lost`, and what must be true when all faults have ended.
 
-use super::{Checks, Hosts};
+use super::{Checks, Hosts, is_quorum};
 use crate::core::host::Running;
 use crate::core::machine::Machine;
 use crate::violation::{Violation, ensure};
@@ -53,26 +53,17 @@ impl Checks {
     ) -> Result<(), Violation> {
         let term = running.node.term();
         let answers = self.answers.get(&(leader, term));
-        let fresh = |voter: &&MemberId| {
-            let round = answers.and_then(|answers| answers.get(*voter)).copied();
+        let fresh = |voter: &MemberId| {
+            let round = answers.and_then(|answers| answers.get(voter)).copied();
             let sent = round.and_then(|round| self.rounds.get(&(leader, term, round)));
-            **voter == leader || sent.is_some_and(|sent| *sent >= registered)
+            *voter == leader || sent.is_some_and(|sent| *sent >= registered)
         };
         let membership = running.node.membership();
-        for half in [&membership.voters, &membership.outgoing] {
-            let count = half.iter().filter(fresh).count();
-            ensure(
-                half.is_empty() || count * 2 > half.len(),
-                "read-context-fresh",
-                || {
-                    format!(
-                        "{leader} confirms a read registered at {registered} with {count} fresh answers \
-                     of {half:?}: {answers:?}"
-                    )
-                },
-            )?;
-        }
-        Ok(())
+        ensure(is_quorum(membership, fresh), "read-context-fresh", || {
+            format!(
+                "{leader} confirms a read of moment {registered} by rounds {answers:?}: {membership:?}"
+            )
+        })
     }
 
     /// Everything acknowledged is in this state.

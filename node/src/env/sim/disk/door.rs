@@ -3,7 +3,7 @@
 //! Must not know: what is lost and when.
 
 use super::file::SimFile;
-use super::{Change, Inode, Node, SimDisk};
+use super::{Change, Node, SimDisk};
 use crate::env::{Disk, File, OpenMode, Space};
 use std::io::{self, ErrorKind};
 use std::sync::atomic::AtomicBool;
@@ -27,10 +27,10 @@ impl Disk for SimDisk {
                 let number = state.next_inode;
                 state.change(Change::Put(path.to_owned(), Node::File(number)))?;
                 state.next_inode += 1;
-                state.inodes.insert(number, Inode::default());
                 number
             }
         };
+        state.inodes.entry(inode).or_default().handles += 1;
         Ok(Box::new(SimFile {
             disk: self.clone(),
             inode,
@@ -110,6 +110,7 @@ impl Disk for SimDisk {
                 state.changes.push(change);
             }
         }
+        state.free_unlinked();
         Ok(())
     }
 

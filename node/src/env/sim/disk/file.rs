@@ -63,30 +63,6 @@ impl Inode {
         self.durable = after;
         self.dirty.clear();
     }
-
-    pub(super) fn crash(&mut self, rng: &mut Tape) {
-        let mut after = self.durable.clone();
-        // The length is metadata: it may land without the data, and the data without it.
-        if self.pending.len() != self.durable.len() && rng.below(2) == 0 {
-            after.resize(self.pending.len(), 0);
-        }
-        for &sector in &self.dirty {
-            let range = sector_range(sector, after.len().min(self.pending.len()));
-            let kept = match rng.below(8) {
-                0 | 1 => 0,
-                2 => rng.below(range.len() as u64 + 1) as usize,
-                // Devices move words, and what is written in words is torn between two of them.
-                3 => rng.below(range.len() as u64 / 8 + 1) as usize * 8,
-                _ => range.len(),
-            };
-            let range = range.start..range.start + kept;
-            after[range.clone()].copy_from_slice(&self.pending[range]);
-        }
-        self.pending.clone_from(&after);
-        self.durable = after;
-        self.dirty.clear();
-        self.locked = false;
-    }
 }
 
 #[derive(Debug)]
@@ -119,11 +95,11 @@ impl SimFile {
 impl Drop for SimFile {
     fn drop(&mut self) {
         let mut state = self.disk.lock();
-        if self.holds_lock.load(Ordering::Relaxed)
-            && state.life == self.life
+        if state.life == self.life
             && let Some(inode) = state.inodes.get_mut(&self.inode)
         {
-            inode.locked = false;
+            inode.locked &= !self.holds_lock.load(Ordering::Relaxed);
+            inode.handles -= 1;
         }
     }
 }

@@ -12,6 +12,11 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 
+/// The name of the one cluster.
+pub const CLUSTER: &str = "orders";
+/// Its namespace.
+pub const NAMESPACE: &str = "data";
+
 /// What goes wrong with the writing call of a certain number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
@@ -43,9 +48,12 @@ pub struct Store {
     pub objects: Objects,
     /// Older states, the newest last.
     history: Vec<Objects>,
+    /// Older states are not kept, and so no read is stale.
+    pub keeps_no_history: bool,
     /// Reads are served from the state so many writes ago.
     pub lag: usize,
-    version: u64,
+    /// Grows with every change of an object.
+    pub version: u64,
     uids: u64,
     /// Writing calls of the operator so far.
     pub writes: usize,
@@ -106,7 +114,7 @@ impl Api {
     pub fn store(&self) -> MutexGuard<'_, Store> {
         self.0
             .lock()
-            .expect("no test panics while it holds the store")
+            .expect("nothing panics while it holds the store")
     }
 
     pub fn client(&self) -> Client {
@@ -130,7 +138,7 @@ impl Api {
                     .expect("a response"))
             }
         });
-        Client::new(service, "data")
+        Client::new(service, NAMESPACE)
     }
 }
 
@@ -176,7 +184,7 @@ impl Store {
             Some(Fault::TooMany) => return Some(problem(429, "TooManyRequests")),
             Some(Fault::After | Fault::DoneAnd503) | None => {}
         }
-        if !reads {
+        if !reads && !self.keeps_no_history {
             self.history.push(self.objects.clone());
         }
         let answer = match verb {
@@ -428,6 +436,22 @@ impl Store {
         self.put(path, next);
     }
 
+    pub fn object(&self, resource: &str, name: &str) -> Option<&Value> {
+        self.objects
+            .get(&format!("{}/{name}", collection(resource)))
+    }
+
+    /// Changes an object as `kubectl patch` does.
+    ///
+    /// # Panics
+    /// When there is no such object.
+    pub fn edit(&mut self, resource: &str, name: &str, change: &Value) {
+        let path = format!("{}/{name}", collection(resource));
+        let mut object = self.objects[&path].clone();
+        merge(&mut object, change);
+        self.put(&path, object);
+    }
+
     /// Objects of one resource, by name.
     pub fn all(&self, resource: &str) -> BTreeMap<String, Value> {
         let inside = format!("/{resource}/");
@@ -446,13 +470,25 @@ pub fn collection(resource: &str) -> String {
         "kvclusters" => "/apis/quorate.dev/v1alpha1",
         _ => "/api/v1",
     };
-    format!("{group}/namespaces/data/{resource}")
+    format!("{group}/namespaces/{NAMESPACE}/{resource}")
 }
 
 /// Creates an object as somebody else than the operator.
 pub fn make(store: &mut Store, resource: &str, object: Value) {
     let to = target(&format!("{}/x", collection(resource)));
     store.create(&to, object).expect("the object is new");
+}
+
+/// Applies a `KvCluster` as a user does, with a storage class for its volumes.
+pub fn create_cluster(store: &mut Store, spec: &Value) {
+    let class = json!({"metadata": {"name": "standard"}, "allowVolumeExpansion": true});
+    store.objects.insert(
+        "/apis/storage.k8s.io/v1/storageclasses/standard".to_owned(),
+        class,
+    );
+    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvCluster",
+        "metadata": {"name": CLUSTER, "namespace": NAMESPACE}, "spec": spec});
+    make(store, "kvclusters", object);
 }
 
 /// A size in bytes.

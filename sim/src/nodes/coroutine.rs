@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Room for the frames of a thread, in words.
-const STACK_WORDS: usize = 64 << 10;
+const STACK_WORDS: usize = 512 << 10;
 
 /// What a thread is to do.
 pub type Work = Box<dyn FnOnce() + Send>;
@@ -18,22 +18,22 @@ pub enum Turn {
     Ended,
 }
 
-pub struct Body {
+pub struct Coroutine {
     stack: Generator<'static, (), Turn>,
     work: Arc<Mutex<Option<Work>>>,
 }
 
 thread_local! {
-    /// Bodies without work. Making one takes longer than most of what threads do.
-    static IDLE: RefCell<Vec<Body>> = const { RefCell::new(Vec::new()) };
+    /// Coroutines without work. Making one takes longer than most of what threads do.
+    static IDLE: RefCell<Vec<Coroutine>> = const { RefCell::new(Vec::new()) };
 }
 
-impl Body {
+impl Coroutine {
     pub fn with(work: Work) -> Self {
         let idle = IDLE.with_borrow_mut(Vec::pop);
-        let body = idle.unwrap_or_else(Self::new);
-        body.give(Some(work));
-        body
+        let coroutine = idle.unwrap_or_else(Self::new);
+        coroutine.give(Some(work));
+        coroutine
     }
 
     fn new() -> Self {

@@ -1,0 +1,175 @@
+//! What a power loss leaves: one state drawn from the seed, or every state in turn.
+
+use super::{Change, Inode, SimDisk, State, sector_range};
+use crate::env::Rng;
+use crate::env::sim::tape::Tape;
+use std::collections::BTreeSet;
+
+/// Decides what becomes of each unsynced sector, length and name.
+enum Choices {
+    Drawn(Tape),
+    /// Each choice is one digit of a state's number; `states` is the product of the bases so far.
+    Counted {
+        number: u64,
+        states: u64,
+    },
+}
+
+impl Choices {
+    fn below(&mut self, limit: u64) -> u64 {
+        match self {
+            Self::Drawn(tape) => tape.below(limit),
+            Self::Counted { number, states } => {
+                let digit = *number / *states % limit;
+                *states = states.saturating_mul(limit);
+                digit
+            }
+        }
+    }
+
+    /// How many bytes of a sector's `new` content have reached the disk.
+    fn bytes_kept(&mut self, old: &[u8], new: &[u8]) -> usize {
+        if let Self::Drawn(tape) = self {
+            return match tape.below(8) {
+                0 | 1 => 0,
+                2 => tape.below(new.len() as u64 + 1) as usize,
+                // Devices move words, and what is written in words is torn between two of them.
+                3 => tape.below(new.len() as u64 / 8 + 1) as usize * 8,
+                _ => new.len(),
+            };
+        }
+        let mut changed = (0..new.len()).filter(|at| new[*at] != old[*at]);
+        let Some(first) = changed.next() else {
+            return 0;
+        };
+        let last = changed.next_back().unwrap_or(first);
+        [0, first.midpoint(last) + 1, new.len()][self.below(3) as usize]
+    }
+}
+
+impl SimDisk {
+    /// Power is lost and comes back: only what a crash leaves is there, open files are dead.
+    pub fn crash(&self) {
+        let mut state = self.lock();
+        let mut choices = Choices::Drawn(state.rng.clone());
+        state.crash(&mut choices);
+        if let Choices::Drawn(tape) = choices {
+            state.rng = tape;
+        }
+    }
+
+    /// Every state that a power loss could leave now, each on a disk of its own. A sector is lost,
+    /// kept, or torn in the middle of what changed. Of more than `count_max` states, so many are
+    /// drawn.
+    pub fn crash_states(&self, count_max: u64) -> impl Iterator<Item = Self> {
+        let counted = |number| {
+            let (disk, mut choices) = (self.fork(number), Choices::Counted { number, states: 1 });
+            disk.lock().crash(&mut choices);
+            (disk, choices)
+        };
+        let count = match counted(0).1 {
+            Choices::Counted { states, .. } if states <= count_max => Some(states),
+            Choices::Counted { .. } | Choices::Drawn(_) => None,
+        };
+        let mut seeds = self.lock().rng.clone();
+        (0..count.unwrap_or(count_max)).map(move |number| {
+            if count.is_some() {
+                return counted(number).0;
+            }
+            let disk = self.fork(seeds.next_u64());
+            disk.crash();
+            disk
+        })
+    }
+}
+
+impl Inode {
+    fn crash(&mut self, choices: &mut Choices) {
+        let (old, new) = (self.durable.len(), self.pending.len());
+        // The length is metadata: it may land without the data, and the data without it.
+        let length = if old != new && choices.below(2) == 0 {
+            new
+        } else {
+            old
+        };
+        self.durable.resize(old.max(new), 0);
+        for sector in std::mem::take(&mut self.dirty) {
+            let range = sector_range(sector, new);
+            let (durable, pending) = (&mut self.durable[range.clone()], &self.pending[range]);
+            let kept = choices.bytes_kept(durable, pending);
+            durable[..kept].copy_from_slice(&pending[..kept]);
+        }
+        self.durable.truncate(length);
+        self.pending.clone_from(&self.durable);
+    }
+}
+
+impl State {
+    fn crash(&mut self, choices: &mut Choices) {
+        self.close_all();
+        self.free_unlinked();
+        for inode in self.inodes.values_mut() {
+            inode.crash(choices);
+        }
+        self.crash_names(choices);
+        self.free_unlinked();
+        self.life += 1;
+        self.stop_after = None;
+        self.faults.clear();
+    }
+
+    /// Changes that share names form a chain, of which a prefix survives; chains are independent.
+    fn crash_names(&mut self, choices: &mut Choices) {
+        let changes = std::mem::take(&mut self.changes);
+        let mut chains: Vec<(BTreeSet<String>, Vec<Change>)> = Vec::new();
+        for change in changes {
+            let names = change.names().into_iter().flatten().map(str::to_owned);
+            let mut names: BTreeSet<String> = names.collect();
+            let mut members = Vec::new();
+            for (own, old) in std::mem::take(&mut chains) {
+                if own.is_disjoint(&names) {
+                    chains.push((own, old));
+                } else {
+                    names.extend(own);
+                    members.extend(old);
+                }
+            }
+            members.push(change);
+            chains.push((names, members));
+        }
+        for (_, chain) in chains {
+            let kept = choices.below(chain.len() as u64 + 1) as usize;
+            for change in &chain[..kept] {
+                change.carry_out(&mut self.durable_names);
+            }
+        }
+        // A file whose directory did not survive is gone with it.
+        let names = self.durable_names.clone();
+        self.durable_names.retain(|name, _| {
+            name.rsplit_once('/')
+                .is_none_or(|(dir, _)| names.contains_key(dir))
+        });
+        self.names.clone_from(&self.durable_names);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Disk, OpenMode};
+
+    #[test]
+    fn crash_states_cover_name_length_and_content() {
+        let disk = SimDisk::new(1);
+        let file = disk.open("a", OpenMode::CreateNew).unwrap();
+        file.write_all_at(b"old", 0).unwrap();
+        file.sync().unwrap();
+        file.write_all_at(b"NEWS", 0).unwrap();
+        let left = |disk: SimDisk| disk.durable("a").map(|a| String::from_utf8(a).unwrap());
+        let found: BTreeSet<_> = disk.crash_states(100).map(left).collect();
+        let expected = ["old", "NEd", "NEW", "old\0", "NEd\0", "NEWS"];
+        let expected = expected.map(|text| Some(text.to_owned()));
+        assert_eq!(found, expected.into_iter().chain([None]).collect());
+        assert_eq!(disk.crash_states(5).count(), 5);
+    }
+}

@@ -1,0 +1,45 @@
+//! Marks on rare branches: the simulator counts how often its histories reach each of them.
+//!
+//! Without the feature `marks` they compile to nothing. No decision depends on them.
+
+/// Marks a branch that simulation must reach, or a condition that must sometimes hold.
+#[macro_export]
+macro_rules! mark {
+    ($name:literal) => {
+        $crate::mark!($name, true)
+    };
+    ($name:literal, $holds:expr) => {
+        if $crate::marks::ARE_COUNTED && $holds {
+            $crate::marks::reach($name);
+        }
+    };
+}
+
+pub const ARE_COUNTED: bool = cfg!(feature = "marks");
+
+#[cfg(not(feature = "marks"))]
+pub fn reach(_: &'static str) {}
+
+#[cfg(feature = "marks")]
+pub use counted::{reach, take};
+
+#[cfg(feature = "marks")]
+mod counted {
+    extern crate std;
+
+    use alloc::collections::BTreeSet;
+    use core::cell::RefCell;
+
+    std::thread_local! {
+        static REACHED: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) };
+    }
+
+    pub fn reach(name: &'static str) {
+        REACHED.with_borrow_mut(|reached| reached.insert(name));
+    }
+
+    /// The marks that this thread has reached since the last call.
+    pub fn take() -> BTreeSet<&'static str> {
+        REACHED.take()
+    }
+}

@@ -1,0 +1,28 @@
+//! Lists the marks in the sources, so that a run can name those that it has never reached.
+
+use std::path::Path;
+use std::{env, fs, io};
+
+fn main() -> io::Result<()> {
+    let mut names = Vec::new();
+    for folder in ["../raft/src", "../node/src", "src"] {
+        println!("cargo::rerun-if-changed={folder}");
+        collect(Path::new(folder), &mut names)?;
+    }
+    names.sort();
+    let out = env::var_os("OUT_DIR").expect("cargo names it");
+    fs::write(Path::new(&out).join("marks.txt"), names.join("\n"))
+}
+
+fn collect(path: &Path, names: &mut Vec<String>) -> io::Result<()> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.try_for_each(|entry| collect(&entry?.path(), names));
+    }
+    if path.extension().is_some_and(|extension| extension == "rs") {
+        for arguments in fs::read_to_string(path)?.split("mark!(").skip(1) {
+            let quoted = arguments.trim_start().strip_prefix('"');
+            names.extend(quoted.and_then(|rest| Some(rest.split_once('"')?.0.to_owned())));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! What one message or one tick must do to a member: `prevote-inert`, `learns-term`,
+//! `repeats-vote`, `steps-down`, `bounded-resend`.
+//!
+//! A mistake in any of them costs no data and heals in the end, so no other checker would see it.
+
+use super::Checks;
+use crate::core::host::Running;
+use crate::core::options::ELECTION_TICKS;
+use crate::violation::{Violation, ensure};
+use quorate_raft::{EntryId, Envelope, MemberId, Message, RoleKind};
+
+/// What a leader has had to do with one peer lately.
+#[derive(Default)]
+pub struct Link {
+    /// Ticks since the peer has answered.
+    silent_ticks: u32,
+    pub has_answered: bool,
+    /// The entry with which the last appends began, and how many did since a tick or an answer.
+    repeated: Option<(EntryId, u32)>,
+}
+
+impl Checks {
+    /// Hands a message to a member.
+    pub fn step(&mut self, envelope: Envelope, running: &mut Running) -> Result<(), Violation> {
+        let Envelope { from, to, term, .. } = envelope;
+        let (before, ours) = (running.node.hard_state(), running.memory.last());
+        let (mut is_inert, mut may_ignore, mut is_repeated) = (false, false, false);
+        match envelope.message {
+            Message::PreVote { .. } => is_inert = true,
+            Message::PreVoteResponse { granted } => may_ignore = granted,
+            Message::Vote { last, transfer } => {
+                may_ignore = !transfer;
+                is_repeated = (before.term, before.vote, last) == (term, Some(from), ours);
+            }
+            Message::AppendResponse { .. } | Message::HeartbeatResponse { .. } => {
+                let link = self.links.entry((to, term, from)).or_default();
+                (link.silent_ticks, link.has_answered) = (0, true);
+                if matches!(envelope.message, Message::AppendResponse { .. }) {
+                    link.repeated = None;
+                }
+            }
+            _ => {}
+        }
+        running.node.step(envelope, &mut running.out);
+        let after = running.node.hard_state();
+        ensure(!is_inert || after == before, "prevote-inert", || {
+            format!("a pre-vote of {from} takes {to} from {before:?} to {after:?}")
+        })?;
+        ensure(
+            is_inert || may_ignore || after.term >= term,
+            "learns-term",
+            || {
+                format!(
+                    "{to} hears of term {term} from {from}, and stays in {}",
+                    after.term
+                )
+            },
+        )?;
+        let refusal = Message::VoteResponse { granted: false };
+        let refuses = || {
+            running
+                .out
+                .messages
+                .iter()
+                .any(|sent| sent.message == refusal)
+        };
+        ensure(!is_repeated || !refuses(), "repeats-vote", || {
+            format!("{to} has voted for {from} in term {term}, and now refuses")
+        })
+    }
+
+    /// A member is about to tick: one that leads has heard from a quorum lately.
+    pub fn tick(&mut self, id: MemberId, running: &Running) -> Result<(), Violation> {
+        if running.node.role() != RoleKind::Leader {
+            return Ok(());
+        }
+        let (term, membership) = (running.node.term(), running.node.membership());
+        let mut silent = Vec::new();
+        for peer in membership.members().filter(|peer| *peer != id) {
+            let link = self.links.entry((id, term, peer)).or_default();
+            silent.extend((link.silent_ticks > ELECTION_TICKS).then_some(peer));
+            (link.silent_ticks, link.repeated) = (link.silent_ticks + 1, None);
+        }
+        let hears = super::is_quorum(membership, |voter| !silent.contains(voter));
+        ensure(hears, "steps-down", || {
+            format!("{id} leads term {term}, and {silent:?} have not answered for a timeout")
+        })
+    }
+
+    /// A message leaves: between two ticks, entries are sent again once at most.
+    pub fn resent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
+        let Envelope { from, to, term, .. } = *envelope;
+        let Message::Append { entries, .. } = &envelope.message else {
+            return Ok(());
+        };
+        let Some(first) = entries.first().map(|entry| entry.id) else {
+            return Ok(());
+        };
+        let link = self.links.entry((from, term, to)).or_default();
+        let same = link.repeated.filter(|(id, _)| *id == first);
+        let count = same.map_or(1, |(_, count)| count + 1);
+        link.repeated = Some((first, count));
+        ensure(count <= 2, "bounded-resend", || {
+            format!("{from} sends entry {first} to {to} {count} times within one tick")
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! A cluster without an operator: it starts from etcd's flags, and somebody adds, promotes,
+//! replaces and removes members by hand.
+//!
+//! Each step begins with what a member says now and can be repeated, so an answer that was lost
+//! costs a step and nothing else.
+
+use super::machine::{Machine, PEER_PORT, Program};
+use super::world::{World, sleep_ms};
+use crate::violation::{Violation, ensure};
+use quorate_node::NodeConfig;
+use quorate_node::client::Terms;
+use quorate_node::config::{InitialMember, InitialState, Start};
+use quorate_node::internals::env::Rng;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::service::{Join, Member, MembershipView, Phase};
+use std::sync::Arc;
+
+#[derive(Debug)]
+enum Change {
+    Add(u64, String),
+    Promote(u64),
+    Remove(u64),
+}
+
+pub fn start(world: &Arc<World>) {
+    let first = &world.machines[..world.options.voters as usize];
+    let listed = first.iter().map(|machine| InitialMember {
+        name: machine.name.clone(),
+        peer_url: peer_url(machine),
+    });
+    let start = Start::Static {
+        initial_cluster: listed.collect(),
+        state: InitialState::New,
+        token: "simulated".to_owned(),
+    };
+    for machine in &world.machines {
+        let mut config = NodeConfig::managed(machine.name.clone(), "data");
+        if machine.number < world.options.voters {
+            config.start = start.clone();
+        }
+        config.advertise_peer_urls = vec![peer_url(machine)];
+        config.snapshot_catchup_entries = world.options.kept_entries;
+        *machine.program.lock() = Some(Program {
+            config,
+            settings_file: None,
+        });
+    }
+    world.spawn_daemon(|world, tape| {
+        loop {
+            sleep_ms(tape.between(1, world.options.changes_ms.max(500)));
+            let wants_more = world.options.changes_ms > 0 && world.has_faults();
+            if wants_more || has_settled(world).is_err() {
+                step(world, wants_more, tape);
+            }
+        }
+    });
+}
+
+/// Whether the cluster has its first size, and nobody is waiting to vote or to be replaced.
+pub fn has_settled(world: &World) -> Result<(), Violation> {
+    let members = world.members();
+    let mut all = members.iter();
+    let is_settled = all.all(|(member, machine)| !member.learner && !machine.awaits_replacement());
+    let is_settled = is_settled && members.len() as u64 == world.options.voters;
+    ensure(is_settled, "config-settles", || {
+        let members = members.iter().map(|(member, machine)| {
+            let role = if member.learner { "learner" } else { "voter" };
+            format!("{role} {} is {:?}", machine.name, machine.phase())
+        });
+        members.collect::<Vec<_>>().join(", ")
+    })
+}
+
+fn peer_url(machine: &Machine) -> String {
+    format!("http://{}:{PEER_PORT}", machine.address)
+}
+
+fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
+    let through = world.any_machine(tape);
+    let view = through
+        .ask(|client| async move { client.call(Terms::default()).membership(true).await.ok() })??;
+    let cluster_uuid = through.status()?.cluster_uuid?;
+    let find = |is: &dyn Fn(&Member) -> bool| view.members.iter().find(|member| is(member));
+    let size = view.members.len() as u64;
+    let change = if let Some(lost) = find(&|member| {
+        let is_expendable = world.expendable.lock().contains(&member.id);
+        is_expendable && world.machine_of(member).awaits_replacement()
+    }) {
+        Change::Remove(lost.id)
+    } else if let Some(learner) = find(&|member| member.learner) {
+        join(world.machine_of(learner), learner, &view, cluster_uuid);
+        Change::Promote(learner.id)
+    } else if size > world.options.voters {
+        Change::Remove(tape.pick(&view.members)?.id)
+    } else if size < world.options.voters || wants_more {
+        let mut urls = world.machines.iter().map(|machine| peer_url(machine));
+        let free = urls.find(|url| find(&|member| member.peer_urls.contains(url)).is_none())?;
+        Change::Add(tape.next_u64().max(1), free)
+    } else {
+        return None;
+    };
+    through.note(&format!("is asked for {change:x?}"));
+    through.ask(move |client| async move {
+        let call = client.call(Terms::default());
+        // Whether it was made, the next step shows.
+        let _ = match change {
+            Change::Add(id, url) => call.add_learner(id, vec![url], view.index).await,
+            Change::Promote(id) => call.promote_learner(id, view.index).await,
+            Change::Remove(id) => call.remove_member(id, view.index).await,
+        };
+    })
+}
+
+/// Makes a machine the member that was added for it, unless it is.
+fn join(machine: &Machine, member: &Member, view: &MembershipView, cluster_uuid: [u8; 16]) {
+    let status = machine.status();
+    let old = status.as_ref().map_or(0, |status| status.member_id);
+    // A removed member that knows it makes way by itself; its files stay, so only once.
+    let has_room = !machine
+        .disk
+        .files()
+        .iter()
+        .any(|file| file.starts_with("displaced"));
+    let displaces = (machine.phase() == Some(Phase::Removed) && has_room).then_some(old);
+    let is_another = ![0, member.id].contains(&old) && displaces.is_none();
+    if machine.is_lost() || is_another {
+        return machine.replace_disk();
+    }
+    let others = view.members.iter().filter(|other| other.id != member.id);
+    let join = Join {
+        cluster_uuid,
+        member_id: member.id,
+        seeds: others.flat_map(|other| other.peer_urls.clone()).collect(),
+        displaces,
+    };
+    machine.ask(|client| async move { client.call(Terms::default()).join(join).await.is_ok() });
+}

@@ -1,0 +1,141 @@
+//! Faults that cost a member what was durable. Each stays within what is promised: the other voters
+//! have the data, and the loss can be noticed.
+
+use super::machine::Machine;
+use super::world::{World, sleep_ms};
+use quorate_node::internals::env::Rng;
+use quorate_node::internals::env::sim::{SECTOR_BYTES, SimDisk, Tape};
+use quorate_node::internals::service::{MemberStatus, Phase};
+use quorate_node::internals::storage::{Verdict, Wal, WalOptions};
+use quorate_raft::{EntryId, mark};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    WrongBit,
+    ZeroedSector,
+    UnreadableSector,
+    Truncated,
+    Removed,
+}
+
+impl Damage {
+    fn apply(self, disk: &SimDisk, file: &str, at: usize) {
+        match self {
+            Self::WrongBit => disk.flip(file, at, 0),
+            Self::ZeroedSector => disk.zero_sector(file, at / SECTOR_BYTES),
+            Self::UnreadableSector => disk.make_unreadable(file, at / SECTOR_BYTES),
+            Self::Truncated => disk.overwrite(file, &disk.bytes(file)[..at]),
+            Self::Removed => disk.remove_file(file),
+        }
+    }
+}
+
+/// The status of a running member without which two other voters remain.
+pub fn dispensable(world: &World, machine: &Machine) -> Option<Arc<MemberStatus>> {
+    let status = machine.status().filter(|_| !machine.is_lost())?;
+    let voters = world.voters();
+    let votes = voters.iter().any(|(voter, _)| voter.id == status.member_id);
+    let runs = matches!(status.phase, Phase::Joined | Phase::Repairing) && status.term > 0;
+    (runs && votes && voters.len().min(world.options.voters as usize) >= 3).then_some(status)
+}
+
+/// Damages any file. The member must repair itself.
+pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
+    let Some(status) = dispensable(world, machine) else {
+        return;
+    };
+    let mut files = machine.disk.files();
+    // After a failed write, one copy of a small record may be all there is.
+    if tape.chance(600) || machine.disk.has_fault() || machine.disk.faults_done() > 0 {
+        files.retain(|file| file.ends_with(".wal") || file.ends_with(".rev"));
+    }
+    let Some(file) = tape.pick(&files) else {
+        return;
+    };
+    let bytes = machine.disk.bytes(file);
+    let Some(last_used) = bytes.iter().rposition(|byte| *byte != 0) else {
+        return;
+    };
+    let at = tape.between(0, last_used as u64) as usize;
+    let damage = match tape.below(8) {
+        0 => Damage::ZeroedSector,
+        1 => Damage::UnreadableSector,
+        2 => Damage::Truncated,
+        3 => Damage::Removed,
+        _ => Damage::WrongBit,
+    };
+    // Only the history is read again while a member runs.
+    if !file.ends_with(".rev") || !matches!(damage, Damage::WrongBit) || tape.chance(300) {
+        machine.kill();
+    }
+    if file.ends_with(".wal") {
+        let [before, after] = [(); 2].map(|()| machine.disk.fork(tape.next_u64()));
+        damage.apply(&after, file, at);
+        let end = end_of_log(&after, &status);
+        if end.is_some() && end != end_of_log(&before, &status) {
+            mark!("damage: not done, as it would pass for a torn end");
+            return;
+        }
+    }
+    machine.note(&format!("is damaged at byte {at} of {file}: {damage:?}"));
+    damage.apply(&machine.disk, file, at);
+    machine.harm.lock().is_damaged = true;
+}
+
+/// The last entry that a start would find, and the one before the first; `None` if it would notice
+/// damage.
+fn end_of_log(disk: &SimDisk, status: &MemberStatus) -> Option<[Option<EntryId>; 2]> {
+    disk.forget_faults();
+    let options = WalOptions::new(status.directory_id, u64::MAX);
+    let examined = Wal::examine(disk.door(), "wal", options).ok()?;
+    let log = examined.recovered();
+    let last = log.entries.last().map(|entry| entry.id);
+    (log.verdict != Verdict::Corrupt).then(|| [last, log.base.as_ref().map(|base| base.last)])
+}
+
+/// Takes from a member what it has promised. It must stay out, and be replaced.
+pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
+    let Some(before) = dispensable(world, machine) else {
+        return;
+    };
+    match tape.below(4) {
+        0 => machine.replace_disk(),
+        1 => {
+            machine.kill();
+            machine.note("loses both copies of term and vote");
+            machine.disk.remove_file("wal/vote");
+            machine.disk.remove_file("wal/vote.copy");
+        }
+        2 if is_known_to_all(world, &before) => {
+            machine.kill();
+            machine.note("is wiped, and keeps its flags");
+            machine.disk.restore(&SimDisk::new(0).image());
+        }
+        _ => {
+            machine.kill();
+            let copy = machine.disk.image();
+            machine.start();
+            sleep_ms(tape.between(1000, 3000));
+            let now = dispensable(world, machine).filter(|now| is_known_to_all(world, now));
+            if now.is_none_or(|now| now.member_id != before.member_id) {
+                return;
+            }
+            machine.kill();
+            machine.note("gets an old copy of its disk");
+            machine.harm.lock().old_copy = Some(copy);
+        }
+    }
+    machine.harm.lock().is_lost = true;
+    world.expendable.lock().insert(before.member_id);
+}
+
+/// Whether every peer that the member will ever have has accepted this start of it.
+fn is_known_to_all(world: &World, status: &MemberStatus) -> bool {
+    let others = status
+        .peers
+        .iter()
+        .filter(|peer| peer.id != status.member_id);
+    let connected = others.filter(|peer| peer.connected).count() as u64;
+    world.options.changes_ms == 0 && connected + 1 == world.options.voters
+}

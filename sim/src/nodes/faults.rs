@@ -1,0 +1,202 @@
+//! What happens to machines and the network, each on a thread of its own.
+//!
+//! Must not know: what clients do.
+
+use super::machine::Machine;
+use super::options::Options;
+use super::world::{World, sleep_ms};
+use super::{crash_states, damage};
+use crate::mixture::one_of;
+use quorate_node::internals::env::sim::{Fault as DiskFault, Tape};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Kill,
+    Terminate,
+    LosePower,
+    /// Power is lost in the midst of what the disk does.
+    Stop,
+    Suspend,
+    FailDisk,
+    FillDisk,
+    StallDisk,
+    Damage,
+    LoseData,
+    ShiftClock,
+}
+
+pub fn start(world: &Arc<World>) {
+    world.spawn_daemon(|world, _| world.network.keep_alive());
+    // Only this machine loses what was durable, so that the others always have it.
+    let fragile = world.random() % world.options.voters;
+    for (number, _) in world.machines.iter().enumerate() {
+        world.spawn_daemon(move |world, tape| supervise(world, &world.machines[number], tape));
+        world.spawn(move |world, tape| {
+            let machine = &world.machines[number];
+            on_machine(world, machine, machine.number == fragile, tape);
+        });
+    }
+    if world.options.cuts_ms > 0 {
+        world.spawn(on_network);
+    }
+    if world.options.blackouts_ms > 0 {
+        world.spawn(blackouts);
+    }
+    if world.options.crash_states {
+        world.spawn(crash_states::enumerate);
+    }
+}
+
+/// Starts what does not run, sooner or later.
+fn supervise(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
+    loop {
+        machine.start();
+        sleep_ms(tape.between(1, 3000));
+        check_damage(world, machine);
+    }
+}
+
+pub fn check_damage(world: &World, machine: &Machine) {
+    if let Some(damage) = machine.damage() {
+        let what = || format!("{} finds {damage} damaged, and nothing is", machine.name);
+        let observer = &world.observer;
+        observer.ensure(machine.may_be_damaged(), "no-false-damage", what);
+    }
+}
+
+fn on_machine(world: &World, machine: &Arc<Machine>, is_fragile: bool, tape: &mut Tape) {
+    while world.pause(tape, world.options.calm_ms) {
+        if let Some(fault) = draw(&world.options, is_fragile, tape).filter(|_| machine.runs()) {
+            world.summary.lock().faults += 1;
+            strike(world, machine, fault, tape);
+        }
+    }
+    machine.disk.forget_faults();
+    machine.clock.ahead_ms.store(0, Ordering::Relaxed);
+}
+
+fn draw(options: &Options, is_fragile: bool, tape: &mut Tape) -> Option<Fault> {
+    let weights = [
+        (Fault::Kill, options.kills),
+        (Fault::Terminate, options.restarts),
+        (Fault::LosePower, options.power),
+        (Fault::Stop, options.stops),
+        (Fault::Suspend, options.suspensions),
+        (Fault::FailDisk, options.disk_errors),
+        (Fault::FillDisk, options.full_disks),
+        (Fault::StallDisk, options.stalls),
+        (Fault::Damage, options.damage * u64::from(is_fragile)),
+        (Fault::LoseData, options.data_loss * u64::from(is_fragile)),
+        (Fault::ShiftClock, options.clocks),
+    ];
+    let all: u64 = weights.iter().map(|(_, weight)| weight).sum();
+    let mut at = tape.below(all.max(1));
+    weights.into_iter().find_map(|(fault, weight)| {
+        let is_it = at < weight;
+        at = at.saturating_sub(weight);
+        is_it.then_some(fault)
+    })
+}
+
+fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) {
+    match fault {
+        Fault::Kill => machine.kill(),
+        Fault::Terminate => machine.terminate(),
+        Fault::LosePower => machine.lose_power(),
+        Fault::Stop => loop {
+            machine.disk.stop_after(tape.below(120));
+            world.pause(tape, 2000);
+            machine.lose_power();
+            // Perhaps again, while it recovers or catches up.
+            if !tape.chance(400) || !world.pause(tape, 2000) {
+                break;
+            }
+            machine.start();
+        },
+        Fault::Suspend => machine.suspend(|| _ = world.pause(tape, 15_000)),
+        // One at a time: what fails twice in a row is damage.
+        Fault::FailDisk if machine.disk.has_fault() => {}
+        Fault::FailDisk => {
+            let faults = [
+                DiskFault::ReadFails(tape.below(60)),
+                DiskFault::ShortRead,
+                DiskFault::SyncFails,
+                DiskFault::WriteFails,
+            ];
+            let fault = one_of(tape, &faults);
+            machine.note(&format!("will have a disk error: {fault:?}"));
+            machine.disk.inject(fault);
+        }
+        Fault::FillDisk => {
+            let bytes = tape.below(2 << 20);
+            machine.note(&format!("has {bytes} bytes free"));
+            machine.disk.set_free_bytes(bytes);
+            restore_later(world, machine, tape);
+        }
+        Fault::StallDisk => {
+            let ms = one_of(tape, &[150, 1500, 6000]);
+            machine.note(&format!("takes {ms} ms for a sync"));
+            machine.set_sync_us(1000 * ms);
+            restore_later(world, machine, tape);
+        }
+        Fault::Damage => damage::damage_file(world, machine, tape),
+        Fault::LoseData => damage::lose_data(world, machine, tape),
+        Fault::ShiftClock => {
+            let ahead_ms = tape.below(200_000).cast_signed() - 100_000;
+            machine.note(&format!("has a clock that is {ahead_ms} ms ahead"));
+            machine.clock.ahead_ms.store(ahead_ms, Ordering::Relaxed);
+        }
+    }
+}
+
+fn restore_later(world: &World, machine: &Machine, tape: &mut Tape) {
+    world.pause(tape, 5000);
+    machine.note("has its usual disk again");
+    machine.restore_device(&world.options);
+}
+
+fn blackouts(world: &World, tape: &mut Tape) {
+    while world.pause(tape, world.options.blackouts_ms) {
+        world.summary.lock().faults += 1;
+        for machine in &world.machines {
+            machine.lose_power();
+        }
+    }
+}
+
+fn on_network(world: &World, tape: &mut Tape) {
+    let (network, machines) = (&world.network, &world.machines);
+    while world.pause(tape, world.options.cuts_ms) {
+        world.summary.lock().faults += 1;
+        network.heal();
+        // Two sides, or whatever; one way, or both.
+        let side = tape.below(1 << machines.len());
+        let is_inside = |machine: &Machine| (side >> machine.number) & 1 == 1;
+        let (shape, mut cuts) = (tape.below(10), String::new());
+        for from in machines {
+            for to in machines.iter().filter(|to| to.number != from.number) {
+                let is_cut = match shape {
+                    0..3 => is_inside(from) != is_inside(to),
+                    3 => is_inside(from) && !is_inside(to),
+                    4..6 => tape.chance(300),
+                    _ => false,
+                };
+                if is_cut {
+                    network.cut(from.address, to.address);
+                    cuts += &format!(" {}->{}", from.name, to.name);
+                }
+            }
+        }
+        world.observer.note(|| format!("network: cut [{cuts} ]"));
+        if shape == 6 {
+            world.observer.note(|| "network: wrong bits".to_owned());
+            network.corrupt();
+        } else if shape == 7 {
+            world.observer.note(|| "network: all reset".to_owned());
+            network.reset();
+        }
+    }
+    network.heal();
+}

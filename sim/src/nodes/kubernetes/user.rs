@@ -1,0 +1,158 @@
+//! Somebody with `kubectl`: changes the spec, meddles with objects, and answers the two things that
+//! the operator leaves to a human, a member that will not start and a lost quorum.
+
+use super::{CLAIMS, Kubernetes, claim, pod};
+use crate::nodes::machine::Machine;
+use crate::nodes::world::sleep_ms;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::service::Phase;
+use quorate_operator::sim::api::{CLUSTER, collection};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub fn start(kubernetes: &Arc<Kubernetes>) {
+    let options = &kubernetes.world.options;
+    let spawn = |work: fn(&Kubernetes, &mut Tape)| {
+        let this = Arc::clone(kubernetes);
+        kubernetes.world.spawn(move |_, tape| work(&this, tape));
+    };
+    if options.disaster {
+        spawn(disaster);
+    }
+    if options.changes_ms > 0 {
+        spawn(change_spec);
+    }
+    if options.meddling_ms > 0 {
+        spawn(meddle);
+    }
+    if options.data_loss > 0 {
+        kubernetes.spawn_daemon(replace_refused);
+    }
+}
+
+impl Kubernetes {
+    fn edit(&self, resource: &str, name: &str, change: &Value) {
+        if self.is_live(resource, name) {
+            let line = || format!("user: patches {name} with {change}");
+            self.world.observer.note(line);
+            self.api.store().edit(resource, name, change);
+        }
+    }
+
+    fn annotate(&self, request: &str, value: &str) {
+        let change =
+            json!({"metadata": {"annotations": {format!("quorate.dev/{request}"): value}}});
+        self.edit("kvclusters", CLUSTER, &change);
+    }
+
+    fn delete(&self, resource: &str, name: &str) {
+        self.world.observer.note(|| format!("user: deletes {name}"));
+        let mut store = self.api.store();
+        if let Some(live) = store.object(resource, name).cloned() {
+            let uid = live["metadata"]["uid"].to_string();
+            self.state.lock().evicted.insert(uid);
+            store.mark_deleted(&format!("{}/{name}", collection(resource)), &live);
+        }
+    }
+
+    /// Has a member replaced: by asking for it, or by deleting its claim.
+    fn replace(&self, member: u64, slot: u64, by_claim: bool) {
+        self.world.expendable.lock().insert(member);
+        if by_claim {
+            self.delete(CLAIMS, &claim(slot));
+            self.delete("pods", &pod(slot));
+        } else {
+            self.annotate(
+                "replace-member",
+                &format!("ordinal={slot},id={member:016x}"),
+            );
+        }
+    }
+}
+
+fn change_spec(kubernetes: &Kubernetes, tape: &mut Tape) {
+    let (world, options) = (&kubernetes.world, &kubernetes.world.options);
+    // A member that may lose its data needs two others beside it.
+    let may_shrink = options.damage == 0 && options.data_loss == 0 || options.voters < 3;
+    let edit = |spec| kubernetes.edit("kvclusters", CLUSTER, &json!({"spec": spec}));
+    while world.pause(tape, 10_000 + 5 * options.changes_ms) {
+        match tape.below(8) {
+            0..4 => {
+                let replicas = tape.between(if may_shrink { 1 } else { 3 }, options.voters + 2);
+                edit(json!({"replicas": replicas}));
+                let mut state = kubernetes.state.lock();
+                state.replicas_min = state.replicas_min.min(replicas);
+            }
+            4 => edit(json!({"storage": {"size": format!("{}Mi", 100_000 + world.now_ms())}})),
+            5 if may_shrink && world.voters().len() >= 3 => {
+                if let Some((voter, machine)) = tape.pick(&world.voters()) {
+                    kubernetes.replace(voter.id, machine.number, false);
+                }
+            }
+            _ => kubernetes.annotate("restarted-at", &world.now_ms().to_string()),
+        }
+    }
+}
+
+fn meddle(kubernetes: &Kubernetes, tape: &mut Tape) {
+    let world = &kubernetes.world;
+    let unlabelled = json!({"metadata": {"labels": {"app.kubernetes.io/instance": null}}});
+    while world.pause(tape, world.options.meddling_ms) {
+        let slot = world.any_machine(tape).number;
+        match tape.below(3) {
+            0 => kubernetes.edit(CLAIMS, &claim(slot), &unlabelled),
+            1 => kubernetes.edit("pods", &pod(slot), &unlabelled),
+            _ => kubernetes.delete("pods", &pod(slot)),
+        }
+    }
+}
+
+fn replace_refused(kubernetes: &Kubernetes, tape: &mut Tape) {
+    let mut asked = None;
+    loop {
+        sleep_ms(3000);
+        for (member, machine) in kubernetes.world.members() {
+            let refuses = machine.is_lost() && machine.exit().is_some_and(|exit| exit.is_refusal);
+            let is_lost = kubernetes.world.expendable.lock().contains(&member.id);
+            if refuses && is_lost && asked.replace(member.id) != Some(member.id) {
+                kubernetes.replace(member.id, machine.number, tape.chance(500));
+            }
+        }
+    }
+}
+
+/// Destroys all members but one, at a moment when that one has synced all that any of them has. So
+/// the recovery must lose nothing.
+fn disaster(kubernetes: &Kubernetes, tape: &mut Tape) {
+    let world = &kubernetes.world;
+    let survivor = world.any_machine(tape);
+    world.pause(tape, 6 * world.options.ticks);
+    while world.options.voters < 3
+        || kubernetes.has_converged().is_err()
+        || !has_all(kubernetes, survivor)
+    {
+        if !world.pause(tape, 200) {
+            return;
+        }
+    }
+    for (member, machine) in world.members() {
+        if machine.number != survivor.number {
+            machine.replace_disk();
+            kubernetes.replace(member.id, machine.number, true);
+        }
+    }
+    world.pause(tape, 5000);
+    kubernetes.annotate("recover-quorum", "from=auto,epoch=1");
+}
+
+fn has_all(kubernetes: &Kubernetes, survivor: &Machine) -> bool {
+    let Some(own) = survivor.status().filter(|_| !survivor.may_be_damaged()) else {
+        return false;
+    };
+    kubernetes.world.machines.iter().all(|machine| {
+        machine.status().is_some_and(|other| {
+            let runs = other.phase == Phase::Joined && other.leader != 0;
+            runs && other.last_term == own.last_term && other.last <= own.durable
+        })
+    })
+}

@@ -1,0 +1,170 @@
+//! Reads the logs of all nodes: makes the trace of them, compares their state hashes at every
+//! applied index, and keeps the first violation that anybody reports.
+
+use super::threads::Threads;
+use crate::trace::Trace;
+use crate::violation::Violation;
+use quorate_node::internals::env::locks::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{Debug, Write};
+use std::sync::{Arc, OnceLock};
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id, Record};
+use tracing::subscriber::{Interest, NoSubscriber};
+use tracing::{Dispatch, Event, Metadata, Subscriber};
+
+/// The target under which a member logs each entry that it applies.
+const APPLIED: &str = "applied";
+/// Ends the name of a machine that is no part of the cluster, and may have a future of its own.
+pub const FORK: &str = "'";
+
+#[derive(Clone)]
+pub struct Observer {
+    threads: Arc<Threads>,
+    is_tracing: bool,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    trace: Trace,
+    /// The state hash after each index.
+    digests: BTreeMap<u64, u64>,
+    violation: Option<Violation>,
+    has_ended: bool,
+    /// The lines so far, without their numbers, once repeats are left out.
+    noted: Option<BTreeSet<String>>,
+}
+
+impl Observer {
+    pub fn new(threads: &Arc<Threads>, trace: Trace) -> Self {
+        // While `tracing` knows of one subscriber only, a thread without any that comes to a log
+        // line first switches it off for all threads.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
+        Self {
+            threads: Arc::clone(threads),
+            is_tracing: !matches!(trace, Trace::Off),
+            state: Arc::new(Mutex::new(State {
+                trace,
+                ..State::default()
+            })),
+        }
+    }
+
+    pub fn note(&self, line: impl FnOnce() -> String) {
+        let mut state = self.state.lock();
+        if !self.is_tracing || state.has_ended {
+            return;
+        }
+        let line = line();
+        let (who, what) = line.split_once(' ').unwrap_or_default();
+        let shape = || who.to_owned() + &what.replace(|c: char| c.is_ascii_digit(), "");
+        if state
+            .noted
+            .as_mut()
+            .is_none_or(|noted| noted.insert(shape()))
+        {
+            state.trace.note(self.threads.now_ns() / 1000, || line);
+        }
+    }
+
+    /// A cluster that does not settle says the same for minutes, which would bury the cause.
+    pub fn skip_repeats(&self) {
+        self.note(|| "from here on, lines that repeat are left out".to_owned());
+        self.state.lock().noted = Some(BTreeSet::new());
+    }
+
+    /// Reports a violation unless a condition holds. The trace ends with the first one.
+    pub fn ensure(&self, holds: bool, property: &'static str, what: impl FnOnce() -> String) {
+        if !holds {
+            let what = what();
+            let violation = Violation { property, what };
+            self.state.lock().violation.get_or_insert(violation);
+            self.end();
+        }
+    }
+
+    pub fn verdict(&self) -> Result<(), Violation> {
+        self.state.lock().violation.clone().map_or(Ok(()), Err)
+    }
+
+    pub fn end(&self) {
+        self.state.lock().has_ended = true;
+    }
+
+    pub fn take_trace(&self) -> Trace {
+        std::mem::take(&mut self.state.lock().trace)
+    }
+
+    fn applied(&self, machine: &str, Applied { index, digest }: Applied) {
+        let first = *self.state.lock().digests.entry(index).or_insert(digest);
+        self.ensure(first == digest, "state-hash", || {
+            format!("after entry {index} the hash of {machine} is {digest:x}, and was {first:x}")
+        });
+    }
+}
+
+/// Writes the fields of an event one after the other, its message without a name.
+struct Line(String);
+
+impl Visit for Line {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        // Writing to a string cannot fail.
+        let _ = match field.name() {
+            "message" => write!(self.0, " {value:?}"),
+            name => write!(self.0, " {name}={value:?}"),
+        };
+    }
+}
+
+#[derive(Default)]
+struct Applied {
+    index: u64,
+    digest: u64,
+}
+
+impl Visit for Applied {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        match field.name() {
+            "index" => self.index = value,
+            _ => self.digest = value,
+        }
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn Debug) {}
+}
+
+impl Subscriber for Observer {
+    fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
+        // Seeds on other threads have observers of their own.
+        Interest::sometimes()
+    }
+
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let target = metadata.target();
+        target == APPLIED || (self.is_tracing && target.starts_with("quorate_node"))
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let machine = self.threads.running();
+        if event.metadata().target() != APPLIED {
+            let mut line = Line(format!("{machine}:"));
+            event.record(&mut line);
+            self.note(|| line.0);
+        } else if !machine.ends_with(FORK) {
+            let mut applied = Applied::default();
+            event.record(&mut applied);
+            self.applied(&machine, applied);
+        }
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+    fn enter(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {}
+}

@@ -1,0 +1,46 @@
+//! Copies every revision that the store has had, and only then lets it be compacted.
+
+use super::clients::answer;
+use super::history::{Answer, Request};
+use super::machine::Machine;
+use super::world::World;
+use quorate_node::client::Terms;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::kv::{Compact, Revision};
+
+/// Copies what a member has beyond the last revision copied, and returns the new last one.
+pub fn copy_from(world: &World, machine: &Machine) -> i64 {
+    let last = || world.revisions.lock().len() as i64;
+    let first = last() + 1;
+    let new = machine.ask(move |client| async move {
+        let mut new = Vec::new();
+        for at in first.. {
+            match answer(&client, Request::read_all(at, true)).await {
+                Ok(Answer::Read { state, .. }) => new.push((at, state)),
+                _ => break,
+            }
+        }
+        new
+    });
+    world.revisions.lock().extend(new.into_iter().flatten());
+    last()
+}
+
+/// Copies and compacts, as long as there are faults.
+pub fn follow(world: &World, tape: &mut Tape) {
+    while world.pause(tape, 1000) {
+        let machine = world.any_machine(tape);
+        let last = copy_from(world, machine);
+        if last > 1 && tape.chance(world.options.compactions) {
+            let revision = tape.between(1, 2 * last.cast_unsigned()).cast_signed();
+            let compact = Compact {
+                revision: Revision(revision.min(last)),
+                physical: false,
+            };
+            // It may be compacted further already, or nobody leads.
+            machine.ask(move |client| async move {
+                client.call(Terms::default()).compact(compact).await.is_ok()
+            });
+        }
+    }
+}

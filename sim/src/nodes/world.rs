@@ -1,0 +1,210 @@
+//! What all actors of a history share: the machines, the stage it is in, what has been recorded.
+
+use super::Summary;
+use super::history::{Call, Keys};
+use super::machine::Machine;
+use super::network::SimNetwork;
+use super::observer::Observer;
+use super::options::Options;
+use super::threads::{Process, Threads};
+use crate::violation::Violation;
+use quorate_node::internals::env::Rng;
+use quorate_node::internals::env::locks::Mutex;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::env::threads::sleep;
+use quorate_node::internals::service::{Member, MemberStatus};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// How often a condition is looked at that wakes nobody.
+pub const POLL_MS: u64 = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Faults,
+    /// No fault begins any more.
+    Healing,
+    /// Nor does a request.
+    Quiet,
+}
+
+pub struct World {
+    pub options: Options,
+    pub threads: Arc<Threads>,
+    pub network: Arc<SimNetwork>,
+    pub observer: Observer,
+    pub machines: Vec<Arc<Machine>>,
+    pub calls: Mutex<Vec<Call>>,
+    /// Every revision so far, from the first on.
+    pub revisions: Mutex<BTreeMap<i64, Keys>>,
+    /// Members that have lost their data, or that somebody wants replaced.
+    pub expendable: Mutex<BTreeSet<u64>>,
+    pub summary: Mutex<Summary>,
+    /// Threads begun by [`World::spawn`] that have not ended.
+    pub actors: AtomicUsize,
+    stage: Mutex<Stage>,
+    /// Of the member that had applied most, when somebody looked last.
+    furthest: Mutex<Option<Arc<MemberStatus>>>,
+    tape: Mutex<Tape>,
+}
+
+impl World {
+    pub fn new(
+        options: Options,
+        threads: &Arc<Threads>,
+        observer: &Observer,
+        mut tape: Tape,
+    ) -> Arc<Self> {
+        let network = SimNetwork::new(threads, tape.next_u64(), options.latency_us * 1000);
+        let spares = if options.changes_ms > 0 { 2 } else { 0 };
+        let machines = (0..options.voters + spares).map(|number| {
+            let machine = Machine::new(number, threads, &network, observer, tape.next_u64());
+            machine.restore_device(&options);
+            machine
+        });
+        Arc::new(Self {
+            machines: machines.collect(),
+            options,
+            threads: Arc::clone(threads),
+            network,
+            observer: observer.clone(),
+            calls: Mutex::default(),
+            revisions: Mutex::default(),
+            expendable: Mutex::default(),
+            summary: Mutex::default(),
+            actors: AtomicUsize::new(0),
+            stage: Mutex::new(Stage::Faults),
+            furthest: Mutex::default(),
+            tape: Mutex::new(tape),
+        })
+    }
+
+    /// Begins a thread that must end before the history does.
+    pub fn spawn(self: &Arc<Self>, work: impl FnOnce(&World, &mut Tape) + Send + 'static) {
+        self.actors.fetch_add(1, Ordering::Relaxed);
+        self.spawn_daemon(|world, tape| {
+            work(world, tape);
+            world.actors.fetch_sub(1, Ordering::Relaxed);
+        });
+    }
+
+    /// Begins a thread that nobody waits for.
+    pub fn spawn_daemon(self: &Arc<Self>, work: impl FnOnce(&World, &mut Tape) + Send + 'static) {
+        let (world, mut tape) = (Arc::clone(self), Tape::new(self.random()));
+        self.threads
+            .spawn_in(Process::default(), move || work(&world, &mut tape));
+    }
+
+    pub fn random(&self) -> u64 {
+        self.tape.lock().next_u64()
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.threads.now_ns() / 1_000_000
+    }
+
+    pub fn stage(&self) -> Stage {
+        *self.stage.lock()
+    }
+
+    pub fn has_faults(&self) -> bool {
+        self.stage() == Stage::Faults
+    }
+
+    pub fn enter(&self, stage: Stage) {
+        self.observer.note(|| format!("stage: {stage:?}"));
+        *self.stage.lock() = stage;
+    }
+
+    /// Waits for up to `ms_max`, but not beyond the faults. Returns whether they go on.
+    pub fn pause(&self, tape: &mut Tape, ms_max: u64) -> bool {
+        let left_ms = (10 * self.options.ticks).saturating_sub(self.now_ms());
+        sleep_ms(tape.between(1, ms_max).min(left_ms + 1));
+        self.has_faults()
+    }
+
+    /// Lets time pass, up to the first violation.
+    pub fn run_for(&self, ms: u64) -> Result<(), Violation> {
+        for passed_ms in (0..ms).step_by(POLL_MS as usize) {
+            sleep_ms(POLL_MS.min(ms - passed_ms));
+            self.observer.verdict()?;
+        }
+        Ok(())
+    }
+
+    /// Lets time pass until `check` passes; fails as it does when that takes too long.
+    pub fn eventually(
+        &self,
+        ms_max: u64,
+        check: impl Fn() -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        let until_ms = self.now_ms() + ms_max;
+        loop {
+            match check() {
+                Err(_) if self.now_ms() < until_ms => self.run_for(3 * POLL_MS)?,
+                checked => return self.observer.verdict().and(checked),
+            }
+        }
+    }
+
+    pub fn any_machine(&self, tape: &mut Tape) -> &Arc<Machine> {
+        tape.pick(&self.machines).expect("there are machines")
+    }
+
+    pub fn machine_of(&self, member: &Member) -> &Arc<Machine> {
+        self.machine_at(&member.peer_urls[0])
+    }
+
+    pub fn machine_at(&self, url: &str) -> &Arc<Machine> {
+        let authority = url.trim_start_matches("http://");
+        let address = self.network.resolve(authority).expect("a known host");
+        let mut machines = self.machines.iter();
+        let machine = machines.find(|machine| machine.address == address.ip());
+        machine.expect("members run on these machines")
+    }
+
+    /// The newest membership that anybody has been seen to apply.
+    pub fn members(&self) -> Vec<(Member, Arc<Machine>)> {
+        let mut furthest = self.furthest.lock();
+        let live = self.machines.iter().filter_map(|machine| machine.status());
+        for status in live.filter(|status| !status.members.is_empty()) {
+            let known = furthest.get_or_insert_with(|| Arc::clone(&status));
+            let role = |member: &Member| (member.id, member.learner);
+            let is_same = status
+                .members
+                .iter()
+                .map(role)
+                .eq(known.members.iter().map(role));
+            let index = status.membership_index;
+            self.observer.ensure(
+                is_same || index != known.membership_index,
+                "config-index",
+                || {
+                    format!(
+                        "{:?} and {:?} have index {index}",
+                        status.members, known.members
+                    )
+                },
+            );
+            if status.applied > known.applied {
+                *known = status;
+            }
+        }
+        let members = furthest.iter().flat_map(|status| status.members.iter());
+        members
+            .map(|member| (member.clone(), Arc::clone(self.machine_of(member))))
+            .collect()
+    }
+
+    pub fn voters(&self) -> Vec<(Member, Arc<Machine>)> {
+        let mut members = self.members();
+        members.retain(|(member, _)| !member.learner);
+        members
+    }
+}
+
+pub fn sleep_ms(ms: u64) {
+    sleep(Duration::from_millis(ms));
+}
