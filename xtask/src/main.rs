@@ -67,7 +67,10 @@ enum Command {
     /// Lints, tests and renders the Helm chart, tests the alerts (needs Go, kubectl, helm's cache).
     Chart(chart::Options),
     /// The long runs: all seeds, all planted bugs, many rounds of kill and heal.
-    Nightly,
+    Nightly {
+        /// Only this part.
+        part: Option<nightly::Part>,
+    },
 }
 
 /// Arguments that `kube-bench` reads, `--help` among them.
@@ -98,7 +101,7 @@ fn main() -> ExitCode {
         Command::Image(OfKubeBench { args }) => Err(kube::exec("image", &args)),
         Command::Kube(OfKubeBench { args }) => Err(kube::exec("kube", &args)),
         Command::Chart(options) => chart::run(&options),
-        Command::Nightly => nightly::run(),
+        Command::Nightly { part } => nightly::run(part),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

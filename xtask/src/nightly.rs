@@ -2,19 +2,66 @@
 
 use crate::{bench, checks, compat, faults, kube};
 use anyhow::Result;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use quorate_tools::shell;
 
-/// Dependencies, simulation in breadth, every planted bug, long process tests, compatibility,
-/// the operator on Kubernetes, and benchmarks.
-pub fn run() -> Result<()> {
-    dependencies()?;
-    checks::simulate(&["--seeds", "50000"])?;
-    checks::simulate(&["--nodes", "--seeds", "50000"])?;
-    checks::simulate_planted(&["--planted", "all", "--seeds", "20000"])?;
-    faults()?;
-    compat::run("")?;
-    kube::run(&["kube", "test", "--long"])?;
+/// Each can be run by itself.
+#[derive(Clone, Copy, ValueEnum)]
+pub enum Part {
+    /// Licences, sources and advisories.
+    Dependencies,
+    /// A million seeds of the core.
+    Core,
+    /// 50,000 seeds of whole nodes.
+    Nodes,
+    /// 50,000 more; with the two parts before it, every mark is reached 100 times.
+    MoreNodes,
+    /// The simulator finds every planted bug.
+    Planted,
+    /// The operator's tests find every guard that is taken out.
+    Faults,
+    /// The comparison with etcd, and the long scenarios on Kubernetes.
+    Kube,
+    /// Long tests of real processes.
+    Processes,
+    /// Benchmarks beside etcd.
+    Bench,
+}
+
+/// Runs one part, or all of them.
+pub fn run(part: Option<Part>) -> Result<()> {
+    let Some(part) = part else {
+        return Part::value_variants()
+            .iter()
+            .try_for_each(|part| run(Some(*part)));
+    };
+    let marks = shell::target().join("marks.txt");
+    let simulate = |args: &str| {
+        let marks = marks.to_string_lossy();
+        checks::simulate(
+            &args
+                .split(' ')
+                .chain(["--marks", &marks])
+                .collect::<Vec<_>>(),
+        )
+    };
+    match part {
+        Part::Dependencies => dependencies(),
+        Part::Core => {
+            std::fs::write(&marks, "")?;
+            simulate("--seeds 1000000")
+        }
+        Part::Nodes => simulate("--nodes --seeds 50000"),
+        Part::MoreNodes => simulate("--nodes --start 50001 --seeds 50000 --marks-min 100"),
+        Part::Planted => checks::simulate_planted(&["--planted", "all", "--seeds", "20000"]),
+        Part::Faults => faults(),
+        Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
+        Part::Processes => processes(),
+        Part::Bench => bench::run(&BenchCommand::parse_from(["bench", "--million"]).options),
+    }
+}
+
+fn processes() -> Result<()> {
     let args = [
         "test",
         "--release",
@@ -24,8 +71,7 @@ pub fn run() -> Result<()> {
         "--",
         "--nocapture",
     ];
-    shell::run_with("cargo", &args, &[("QUORATE_TEST_ROUNDS", "20")])?;
-    bench::run(&BenchCommand::parse_from(["bench", "--million"]).options)
+    shell::run_with("cargo", &args, &[("QUORATE_TEST_ROUNDS", "20")])
 }
 
 /// Every fault at every write of an operator, more histories, and every guard taken out in turn.

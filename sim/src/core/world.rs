@@ -369,6 +369,7 @@ impl<'t> World<'t> {
         }
         running.waiting.extend(after_persist);
         let released = running.released();
+        self.checks.log_is_as_written(member, &running)?;
         self.checks.membership_in_force(member, &running)?;
         self.note(running.node.term().0);
         self.note(running.node.commit().0);
@@ -400,10 +401,13 @@ impl<'t> World<'t> {
             }
             self.note(write.id.0);
             self.log(|| format!("{member}: {}", trace::write(&write)));
-            let host = self.host(member);
+            let host = self
+                .hosts
+                .get_mut(&member)
+                .expect("members are never forgotten");
             let life = host.life;
             host.store.note_commit(running.node.durable_commit());
-            if let Err(what) = host.store.begin(write) {
+            if let Err(what) = host.store.begin(write, &mut self.tape) {
                 return Ok(Err(what));
             }
             let slow = member.0 == self.options.slow_disk && self.faults;

@@ -42,6 +42,14 @@ impl Checks {
         Ok(())
     }
 
+    /// The log in the core ends where its writes and snapshots say.
+    pub fn log_is_as_written(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
+        let (last, written) = (running.node.last(), running.memory.last());
+        ensure(last == written, "log-shape", || {
+            format!("the log of {id} ends at {last}, and what it has written at {written}")
+        })
+    }
+
     /// Equal (index, term) means equal content and equal predecessor, hence equal prefixes.
     fn same_everywhere(
         &mut self,

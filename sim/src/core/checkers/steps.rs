@@ -1,5 +1,5 @@
 //! What one message or one tick must do to a member: `prevote-inert`, `learns-term`,
-//! `repeats-vote`, `steps-down`, `bounded-resend`.
+//! `old-term-inert`, `repeats-vote`, `steps-down`, `bounded-resend`.
 //!
 //! A mistake in any of them costs no data and heals in the end, so no other checker would see it.
 
@@ -41,7 +41,15 @@ impl Checks {
             }
             _ => {}
         }
+        let unmoved = (term < before.term).then(|| running.node.status());
         running.node.step(envelope, &mut running.out);
+        let is_unmoved = unmoved.is_none_or(|status| status == running.node.status());
+        ensure(is_unmoved, "old-term-inert", || {
+            format!(
+                "a message of {from} of term {term} changes {to} in term {}",
+                before.term
+            )
+        })?;
         let after = running.node.hard_state();
         ensure(!is_inert || after == before, "prevote-inert", || {
             format!("a pre-vote of {from} takes {to} from {before:?} to {after:?}")

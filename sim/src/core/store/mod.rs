@@ -181,13 +181,13 @@ impl Store {
 
     /// Hands over a persist; it becomes durable at some later [`Store::finish`]. After an error the
     /// member must stop at once.
-    pub fn begin(&mut self, persist: Persist) -> Result<(), String> {
+    pub fn begin(&mut self, persist: Persist, tape: &mut Tape) -> Result<(), String> {
         match self {
             Self::Parallel(store) => {
                 store.begin(persist);
                 Ok(())
             }
-            Self::Wal(store) => store.begin(persist),
+            Self::Wal(store) => store.begin(persist, tape),
         }
     }
 

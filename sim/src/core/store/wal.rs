@@ -83,7 +83,12 @@ impl WalStore {
         self.judge(&self.adopt(&found)?)
     }
 
-    pub(super) fn begin(&mut self, persist: Persist) -> Result<(), String> {
+    pub(super) fn begin(&mut self, persist: Persist, tape: &mut Tape) -> Result<(), String> {
+        // Term and vote are synced at once, and seldom.
+        if persist.hard_state.is_some() && self.sync_error > 0 && tape.chance(10 * self.sync_error)
+        {
+            self.disk.inject(Fault::SyncFails);
+        }
         let result = match &mut self.wal {
             Some(wal) => wal.append(std::slice::from_ref(&persist)).map(drop),
             None => Ok(()),
