@@ -26,16 +26,26 @@ impl Moment {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoMoment(String);
+pub enum NoMoment {
+    Unreadable(String),
+    /// The history is looked up by the second, so the answer would be that of another moment.
+    TooExact(String),
+}
 
 impl fmt::Display for NoMoment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is no moment: write how long ago, such as 90s, 10m, 2h or 7d, or a time such as \
-             2026-01-31T14:30:00Z",
-            self.0
-        )
+        match self {
+            Self::Unreadable(text) => write!(
+                f,
+                "{text:?} is not a moment: write how long ago in one unit, such as 90s, 10m, 2h or \
+                 7d, or a time with its zone, such as 2026-01-31T14:30:00Z"
+            ),
+            Self::TooExact(text) => write!(
+                f,
+                "{text:?} has a fraction of a second: give a whole second, or read at the revision \
+                 that the history shows for that change"
+            ),
+        }
     }
 }
 
@@ -60,8 +70,10 @@ impl FromStr for Moment {
             let time: Timestamp = text.parse().ok()?;
             u64::try_from(time.as_millisecond()).ok()
         };
-        let moment = ago().map(Self::Ago).or_else(|| at().map(Self::At));
-        moment.ok_or_else(|| NoMoment(text.to_owned()))
+        match ago().map(Self::Ago).or_else(|| at().map(Self::At)) {
+            Some(Self::At(ms)) if ms % 1000 != 0 => Err(NoMoment::TooExact(text.to_owned())),
+            moment => moment.ok_or_else(|| NoMoment::Unreadable(text.to_owned())),
+        }
     }
 }
 
@@ -101,6 +113,12 @@ mod tests {
             assert!(error.contains("2026-01-31T14:30:00Z"), "{error}");
         }
         assert_eq!(Moment::Ago(1_000).unix_ms(5_000), 4_000);
+    }
+
+    #[test]
+    fn a_fraction_of_a_second_is_refused_rather_than_dropped() {
+        let text = shown(86_400_123);
+        assert_eq!(text.parse::<Moment>(), Err(NoMoment::TooExact(text)));
     }
 
     #[test]

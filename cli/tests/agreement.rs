@@ -299,6 +299,9 @@ fn every_member_tells_the_same_history_and_reads_it_at_a_moment() {
     for change in changes {
         assert_eq!(change["author"], "127.0.0.1", "{told}");
     }
+    let simple = clients[0].command("history", KEY, &["-o=simple"], b"");
+    let simple = String::from_utf8_lossy(&simple.stdout);
+    assert!(simple.contains("\t127.0.0.1\tcreate\t"), "{simple}");
     for client in &clients {
         assert_eq!(history(client), told);
         // Nothing had been written in 1970, and in a hundred years the last value will have been.

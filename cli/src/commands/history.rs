@@ -56,9 +56,11 @@ pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
             }
             printer.table(&table)
         }
-        Format::Simple => changes
-            .iter()
-            .try_for_each(|change| printer.line(cells(change).join("\t"))),
+        Format::Simple => changes.iter().try_for_each(|change| {
+            let cells = cells(change).into_iter();
+            let cells: Vec<String> = cells.map(|cell| escaped(cell.as_bytes())).collect();
+            printer.painted_line(&cells.join("\t"))
+        }),
     }
 }
 

@@ -352,7 +352,7 @@ const FLAGS: &[Flag] = &[
         "true",
         Bool,
         Served,
-        "note in the history who has made each revision: the name in the certificate, the address",
+        "note in the history who writes through this member: name in the certificate, address",
     ),
     // Timing and limits.
     flag(

@@ -232,6 +232,10 @@ async fn key(
     let key = Bytes::from(key);
     match head.method {
         Method::GET => get_key(connection, head, key).await,
+        Method::PUT | Method::DELETE if !query(head)?.is_empty() => Err(Problem::bad(
+            format!("{} takes no parameters", head.method),
+            "Nothing was changed. Leave them out; a question mark in a key is written %3F.",
+        )),
         Method::PUT => put_key(connection, key, body).await,
         Method::DELETE => delete_key(connection, key).await,
         _ => Err(wrong_method(head, "GET, PUT, DELETE")),
@@ -252,6 +256,7 @@ async fn get_key(
             _ => return Err(unknown_parameter(&name, "serializable, revision, at")),
         }
     }
+    let revision = request.revision.0;
     let found = call(connection).range(request, |result, _| {
         let pair = result.kvs.into_iter().next()?;
         Some(Found {
@@ -261,6 +266,13 @@ async fn get_key(
     });
     match found.await? {
         Some(found) => Ok(reply::json(StatusCode::OK, &found)),
+        None if revision > 0 => Err(Problem::missing(
+            format!(
+                "key {:?} did not exist at revision {revision}",
+                String::from_utf8_lossy(&key)
+            ),
+            "GET /history/NAME shows when it was created and deleted.",
+        )),
         None => Err(Problem::missing(
             format!("key {:?} does not exist", String::from_utf8_lossy(&key)),
             format!("Create it with PUT on the same path. {PUT_REMEDY}"),
@@ -363,9 +375,8 @@ async fn delete_key(connection: &Connection, key: Bytes) -> Result<Response<Byte
 #[derive(Serialize)]
 struct ChangeJson {
     revision: i64,
-    at: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    by: String,
+    time: String,
+    author: String,
     change: &'static str,
     version: i64,
     value_bytes: u64,
@@ -375,8 +386,8 @@ impl From<&KeyChange> for ChangeJson {
     fn from(change: &KeyChange) -> Self {
         Self {
             revision: change.revision.0,
-            at: moment::shown(change.unix_ms),
-            by: change.author.to_string(),
+            time: moment::shown(change.unix_ms),
+            author: change.author.to_string(),
             change: match change.version {
                 0 => "delete",
                 1 => "create",

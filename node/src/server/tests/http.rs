@@ -83,7 +83,7 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
     send(&served, "DELETE", "/key/a", "").await;
     // Nobody leads here, so nothing has filled in the time.
     let change = |revision: i64, change: &str, version: i64, bytes: u64| {
-        json!({"revision": revision, "at": "1970-01-01T00:00:00.000Z", "by": "127.0.0.1",
+        json!({"revision": revision, "time": "1970-01-01T00:00:00.000Z", "author": "127.0.0.1",
             "change": change, "version": version, "value_bytes": bytes})
     };
     let history = get(&served, "/history/a").await;
@@ -94,6 +94,9 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
     assert_eq!(get(&served, "/key/b?at=10m").await.json()["value"], "6");
     let before = get(&served, "/key/b?at=1970-01-01T00:00:00Z").await;
     assert_eq!(before.status, 404, "nothing had been written");
+    assert!(before.body.contains("did not exist"), "{}", before.body);
+    let deleted = send(&served, "DELETE", "/key/b?at=10m", "").await;
+    assert_eq!(deleted.status, 400, "a parameter is never ignored");
     let all = |at: &'static str| format!("/key?prefix=&at={at}");
     assert_eq!(get(&served, &all("10m")).await.json()["count"], 1);
     let before = get(&served, &all("1970-01-01T00:00:00Z")).await.json();
