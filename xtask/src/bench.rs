@@ -419,6 +419,7 @@ fn delete_all(tools: &etcd::Tools, cluster: &Cluster) -> Result<Vec<String>> {
             "--key-size=16",
             "--val-size=256",
         ])
+        .stderr(std::process::Stdio::null())
         .stdout(std::process::Stdio::piped());
     let puts = puts.spawn().context("cannot start etcd's load tool")?;
     std::thread::sleep(Duration::from_secs(1));
