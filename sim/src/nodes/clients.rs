@@ -200,24 +200,25 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
                 serializable,
                 ..RangeRequest::new(interval(key))
             };
-            let read = |result: RangeResult| {
-                let entries = result.kvs.iter().map(|kv| {
-                    let entry = Entry {
-                        value: unpadded(&kv.value),
-                        created: kv.create_revision.0,
-                        modified: kv.mod_revision.0,
-                        version: kv.version,
-                    };
-                    (text(&kv.key), entry)
-                });
-                Answer::Read {
-                    revision: result.revision.0,
-                    state: entries.collect(),
-                }
-            };
-            call.range(request, move |result, _| read(result)).await?
+            call.range(request, |result, _| read(&result)).await?
         }
     })
+}
+
+fn read(result: &RangeResult) -> Answer {
+    let entries = result.kvs.iter().map(|kv| {
+        let entry = Entry {
+            value: unpadded(&kv.value),
+            created: kv.create_revision.0,
+            modified: kv.mod_revision.0,
+            version: kv.version,
+        };
+        (text(&kv.key), entry)
+    });
+    Answer::Read {
+        revision: result.revision.0,
+        state: entries.collect(),
+    }
 }
 
 /// Writes one key, or several at once.

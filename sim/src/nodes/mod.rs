@@ -152,9 +152,10 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     ensure(damage.is_none(), "repairs", || {
         format!("{name} stays damaged: {damage:?}")
     })?;
+    let value = format!("last-{}+0", world.calls.lock().len());
     let put = Request::Put {
         keys: vec!["k0".to_owned()],
-        value: format!("last-{}+0", world.calls.lock().len()),
+        value: value.clone(),
         reading: 0,
     };
     for request in [put, Request::read_all(0, false)] {
@@ -169,5 +170,23 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
             })?;
         }
     }
-    Ok(())
+    if !machine.may_be_damaged() {
+        return Ok(());
+    }
+    // An error may have ended the syncing of the history, which clients notice only much later.
+    world.eventually(CALM_MS, || {
+        let files = machine.disk.files().into_iter();
+        let mut synced = files
+            .filter(|file| file.ends_with(".rev"))
+            .filter_map(|file| machine.disk.durable(&file))
+            .rev();
+        let is_synced = synced.any(|bytes| {
+            bytes
+                .windows(value.len())
+                .any(|found| found == value.as_bytes())
+        });
+        ensure(is_synced, "drains", || {
+            format!("{name} does not sync {value} to its history")
+        })
+    })
 }

@@ -62,6 +62,9 @@ impl Sending {
     /// Gives up a snapshot that would fail again: the next try takes another one. Some damage shows
     /// only when the receiver verifies the records, so the history is scrubbed as well.
     fn note_failure(&self, error: &TransferError) {
+        if let TransferError::Connect(_) = error {
+            return;
+        }
         let given_up = self.kept.lock().take_if(|taken| {
             taken.failures += 1;
             taken.failures >= FAILURES_MAX || matches!(error, TransferError::Snapshot(_))

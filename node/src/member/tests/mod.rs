@@ -106,6 +106,28 @@ fn an_unjoined_node_serves_nothing_and_bootstraps_once() {
 }
 
 #[test]
+fn a_node_ends_when_only_one_copy_of_its_identity_was_written() {
+    let mut cluster = TestCluster::managed(1);
+    let copy = cluster.path(0).join("identity.copy");
+    std::fs::remove_file(&copy).unwrap();
+    std::fs::create_dir(&copy).unwrap();
+    let bootstrap = Bootstrap {
+        cluster_uuid: [7; 16],
+        member_id: 1,
+        peer_urls: Vec::new(),
+    };
+    let answer = cluster.block_on(cluster.handle(0).bootstrap(bootstrap));
+    assert_eq!(answer, Err(RequestError::Stopped.into()));
+    let error = cluster.ended(0).to_string();
+    assert!(error.contains("identity.copy"), "{error}");
+    cluster.kill(0);
+    std::fs::remove_dir(&copy).unwrap();
+    cluster.start(0);
+    cluster.await_leader();
+    assert_eq!(cluster.id(0), 1, "the copy that was written counts");
+}
+
+#[test]
 fn three_static_members_form_one_cluster_and_every_member_takes_writes() {
     let mut cluster = TestCluster::of_static(3);
     for member in 0..3 {

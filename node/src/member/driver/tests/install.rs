@@ -515,6 +515,20 @@ fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_o
 }
 
 #[test]
+fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
+    let new = member();
+    let (disk, _) = follower(&new);
+    let (snapshot, meta, _) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    hear_leader(&mut driver);
+    let (first, _lost) = arrived(&disk, (&snapshot, &meta), LEADER);
+    install_whole(&mut driver, first).unwrap();
+    let (again, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
+    driver.install(again).unwrap();
+    assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+}
+
+#[test]
 fn d05_a_snapshot_of_another_than_the_leader_is_refused_before_anything_is_touched() {
     let new = member();
     let (disk, digest) = follower(&new);
