@@ -20,6 +20,8 @@ const MODE_BITS_FORBIDDEN: u32 = 0o077;
 const ETCD_DIR: &str = "member";
 /// Directories of ours that only exist beside an identity.
 const LOG_DIR: &str = "wal";
+/// Begins the name of the directory that holds what a removed member has left.
+const DISPLACED_PREFIX: &str = "displaced-";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
@@ -315,6 +317,15 @@ impl DataDir {
         self.amend(|member| member.recovering = false)
     }
 
+    /// Whether a removed member has lived here.
+    pub fn has_displaced(&self) -> Result<bool, Error> {
+        let names = self
+            .disk
+            .list("")
+            .context("list", || self.disk.display(""))?;
+        Ok(names.iter().any(|name| name.starts_with(DISPLACED_PREFIX)))
+    }
+
     /// Makes the directory of a removed member a new, empty one: it is unjoined afterwards, and a
     /// new start. What the member left (the directories `parts`) is moved aside with a copy of its
     /// identity, never deleted. A crash leaves the removed member, whose data nobody opens, or an
@@ -333,7 +344,7 @@ impl DataDir {
             });
         }
         let disk = &*self.disk;
-        let aside = format!("displaced-{:016x}", member.0);
+        let aside = format!("{DISPLACED_PREFIX}{:016x}", member.0);
         let shown = || disk.display(&aside);
         disk.create_dir(&aside).context("create", shown)?;
         let identity = format!("{aside}/{IDENTITY_FILE}");

@@ -171,9 +171,9 @@ impl PeersSeen {
         &self.kept().seeds
     }
 
-    /// Whether no peer was ever seen, or all of them were forgotten.
-    pub fn is_empty(&self) -> bool {
-        self.kept().seen.is_empty()
+    /// Whether it remembers a peer, or was told of one when it became a member.
+    pub fn knows_others(&self) -> bool {
+        !self.kept().seen.is_empty() || !self.seeds().is_empty()
     }
 
     /// Decides about a peer; what is new is durable on return. One of which nothing was ever seen
@@ -248,7 +248,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
-        assert!(seen.is_empty());
+        assert!(!seen.knows_others());
         let error = open(&disk, true).err().expect("a member had one");
         assert!(
             error.is_refusal() && error.to_string().contains("none"),
@@ -265,11 +265,14 @@ mod tests {
         // Whoever knows that no disk was touched may say so, once nothing else is known.
         let by_hand = || std::fs::write(root.path().join(PEERS_FILE), "none\n").unwrap();
         by_hand();
-        assert!(!open(&disk, true).unwrap().is_empty(), "the copy is good");
+        assert!(
+            open(&disk, true).unwrap().knows_others(),
+            "the copy is good"
+        );
         by_hand();
         std::fs::write(root.path().join("peers.copy"), "damaged").unwrap();
         for _ in 0..2 {
-            assert!(open(&disk, true).unwrap().is_empty());
+            assert!(!open(&disk, true).unwrap().knows_others());
         }
     }
 
@@ -332,7 +335,7 @@ mod tests {
                 std::fs::write(&list, damaged).unwrap();
                 std::fs::write(&copy, &whole).unwrap();
                 let seen = open(&disk, true).expect("the copy is whole");
-                assert!(!seen.is_empty(), "byte {at}");
+                assert!(seen.knows_others(), "byte {at}");
                 for file in [&list, &copy] {
                     std::fs::write(file, damaged).unwrap();
                 }
@@ -381,7 +384,7 @@ mod tests {
         assert_eq!(decision, PeerDecision::Accept);
         disk.stop_after(0);
         assert!(seen.retain(&BTreeSet::new()).is_err());
-        assert!(!seen.is_empty(), "nor is it forgotten");
+        assert!(seen.knows_others(), "nor is it forgotten");
     }
 
     #[test]

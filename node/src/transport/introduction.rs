@@ -37,16 +37,18 @@ fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Opt
     if let Some((_, urls)) = known.iter().find(|(id, _)| *id == member) {
         return Some(urls.clone());
     }
-    // Whoever knows somebody does not need those that it was told of when it joined.
-    let seeds = local.seeds.iter().map(std::slice::from_ref);
-    let seeds = seeds.filter(|_| known.is_empty());
-    let others = known.iter().map(|(_, urls)| urls.as_slice());
-    others.chain(seeds).find_map(|urls| {
+    let ask = |urls: &[String]| {
         let (membership, epoch) = query_membership(&local.dialer, urls).ok()?;
-        (epoch == local.epoch)
-            .then(|| sink.urls_in(&membership, member))
-            .flatten()
-    })
+        (epoch == local.epoch).then_some(membership)
+    };
+    let mut answers = known.iter().filter_map(|(_, urls)| ask(urls)).peekable();
+    // Only when nobody that it knows answers does it need those that it was told of when it joined.
+    let needs_seeds = answers.peek().is_none();
+    let seeds = local.seeds.iter().filter(|_| needs_seeds);
+    let seeds = seeds.map(std::slice::from_ref).filter_map(ask);
+    answers
+        .chain(seeds)
+        .find_map(|membership| sink.urls_in(&membership, member))
 }
 
 /// Whether `question` is about a call that this very life of this member has made.

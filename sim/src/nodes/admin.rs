@@ -84,7 +84,8 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     let size = view.members.len() as u64;
     let change = if let Some(lost) = find(&|member| {
         let is_expendable = world.expendable.lock().contains(&member.id);
-        is_expendable && world.machine_of(member).awaits_replacement()
+        // A removal that was cut short has left a learner.
+        is_expendable && (member.learner || world.machine_of(member).awaits_replacement())
     }) {
         Change::Remove(lost.id)
     } else if let Some(learner) = find(&|member| member.learner) {

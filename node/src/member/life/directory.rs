@@ -31,7 +31,7 @@ type Voters = (LogIndex, BTreeSet<MemberId>);
 pub struct Directory {
     pub disk: Arc<dyn Disk>,
     pub identity: Identity,
-    /// Whether it has ever seen a peer.
+    /// Whether it has ever seen a peer, or been told of one.
     pub peers_seen: bool,
 }
 

@@ -103,6 +103,10 @@ impl Lifecycle {
                         state,
                         token,
                     } => match state {
+                        // The flags have been obeyed once, and a `Join` was interrupted since.
+                        InitialState::New if self.dir.has_displaced()? => {
+                            self.wait(&RequestError::Unjoined)?
+                        }
                         InitialState::New => {
                             let (name, urls) =
                                 (&self.config.name, &self.config.advertise_peer_urls);

@@ -31,7 +31,7 @@ impl Lifecycle {
         let directory = Directory {
             disk: Arc::clone(&self.env.disk),
             identity,
-            peers_seen: !self.seen.lock().is_empty(),
+            peers_seen: self.seen.lock().knows_others(),
         };
         let (mut wal, recovered) = match self.opened.take() {
             Some(opened) => opened,

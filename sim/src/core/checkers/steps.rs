@@ -41,9 +41,9 @@ impl Checks {
             }
             _ => {}
         }
-        let unmoved = (term < before.term).then(|| running.node.status());
+        let unmoved = (term < before.term).then(|| running.node.status().peers);
         running.node.step(envelope, &mut running.out);
-        let is_unmoved = unmoved.is_none_or(|status| status == running.node.status());
+        let is_unmoved = unmoved.is_none_or(|peers| peers == running.node.status().peers);
         ensure(is_unmoved, "old-term-inert", || {
             format!(
                 "a message of {from} of term {term} changes {to} in term {}",

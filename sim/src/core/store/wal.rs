@@ -162,6 +162,7 @@ impl WalStore {
 
     pub(super) fn crash(&mut self, tape: &mut Tape) {
         self.wal = None;
+        self.disk.forget_faults();
         let unsynced = !self.written.is_empty() || self.disk.has_stopped();
         for _ in 0..IMAGES {
             let seed = tape.next_u64();
