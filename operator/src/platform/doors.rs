@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -31,15 +32,21 @@ pub(crate) fn now() -> UnixMs {
 }
 
 /// `None` when the work takes longer.
-pub(super) async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+pub(super) fn within<F: Future>(
+    limit: Duration,
+    work: F,
+) -> impl Future<Output = Option<F::Output>> {
     let timer = match simulated::doors() {
         Some(doors) => doors.timer(limit),
         None => Box::pin(tokio::time::sleep(limit)),
     };
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        () = timer => None,
+    // On the heap: a pass holds many of these, and a call to the API server takes kilobytes.
+    let first = select(Box::pin(work), timer);
+    async {
+        match first.await {
+            Either::Left((done, _)) => Some(done),
+            Either::Right(_) => None,
+        }
     }
 }
 
