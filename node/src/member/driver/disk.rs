@@ -13,8 +13,8 @@ use crate::member::reply::Reply;
 use crate::metrics::Metrics;
 use crate::storage::{Error, Wal};
 use quorate_raft::{EntryId, LogIndex, Persist, PersistId, SnapshotMeta, mark};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long an idle disk thread sleeps before it looks whether it was told to end.
@@ -62,7 +62,21 @@ pub struct DiskThread {
     thread: Option<Thread>,
 }
 
+/// Tells whether a disk thread still holds its log: one that hangs outlives its member.
+#[derive(Default)]
+pub struct LogInUse(Weak<AtomicBool>);
+
+impl LogInUse {
+    pub fn has_ended(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
+
 impl DiskThread {
+    pub fn log_in_use(&self) -> LogInUse {
+        LogInUse(Arc::downgrade(&self.lacks_room))
+    }
+
     pub fn start(
         wal: Wal,
         completions: Arc<Turns>,

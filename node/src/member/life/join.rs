@@ -23,9 +23,14 @@ impl Lifecycle {
     /// `Join`: the seeds are asked who they are, so that a wrong address is an error now and not a
     /// silence later. One that agrees is enough; none that answers is no reason to refuse, since
     /// the leader dials us.
-    pub fn join(&mut self, join: &Join) -> Result<(), AdminError> {
+    pub fn join(&mut self, join: &Join, is_log_closed: bool) -> Result<(), AdminError> {
         let (cluster_uuid, member_id) = (join.cluster_uuid, join.member_id);
         self.check_displaced(join)?;
+        if !is_log_closed {
+            let text = "the log of the removed member still waits for its disk; try again when the \
+                        disk responds and has room, or restart this node";
+            return Err(AdminError::Invalid(text.to_owned()));
+        }
         let mut cluster = kv::ClusterInfo {
             uuid: cluster_uuid,
             id: 0,

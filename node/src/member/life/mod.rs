@@ -19,6 +19,7 @@ use crate::env::Environment;
 use crate::env::locks::Mutex;
 use crate::member::core::input::{AdminCall, AdminReply, Input};
 use crate::member::driver::Ended;
+use crate::member::driver::disk::LogInUse;
 use crate::member::driver::event::Event;
 use crate::member::driver::history::set_history_aside;
 use crate::member::driver::shared::Shared;
@@ -81,6 +82,8 @@ pub struct Lifecycle {
     pub seen: Arc<Mutex<PeersSeen>>,
     /// The log of a member that this start has made.
     pub opened: Option<(Wal, Recovered)>,
+    /// By the member that ran last.
+    pub log_in_use: LogInUse,
 }
 
 /// What ended a phase without a cluster.
@@ -184,6 +187,9 @@ impl Lifecycle {
     pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifeError> {
         let mut batch = Vec::new();
         loop {
+            // Looked at first: then all that its thread has reported is in this batch, and no
+            // successor takes it for a sync of its own.
+            let is_log_closed = self.log_in_use.has_ended();
             self.shared
                 .turns
                 .inbox
@@ -212,7 +218,7 @@ impl Lifecycle {
                     Event::Input(Input::Admin(AdminCall::Join { join, reply }))
                         if self.dir.identity().is_none() || join.displaces.is_some() =>
                     {
-                        let result = self.join(&join);
+                        let result = self.join(&join, is_log_closed);
                         if self.answer_attempt(result, reply)? {
                             return Ok(Idle::Initialized);
                         }

@@ -6,6 +6,7 @@ use crate::config::{NodeConfig, REQUEST_BYTES_MAX};
 use crate::env::Environment;
 use crate::env::locks::Mutex;
 use crate::env::threads::{Thread, spawn};
+use crate::member::driver::disk::LogInUse;
 use crate::member::driver::event::Event;
 use crate::member::driver::shared::Shared;
 use crate::member::driver::sink::PeerSink;
@@ -79,6 +80,7 @@ impl Running {
             metrics,
             seen,
             opened: None,
+            log_in_use: LogInUse::default(),
         };
         let thread = spawn("replica", move || {
             let result = life.run();

@@ -57,6 +57,7 @@ impl Lifecycle {
         let clock = Arc::clone(&shared.clock);
         let disk = DiskThread::start(wal, Arc::clone(&shared.turns), clock, Arc::clone(&metrics))
             .map_err(LifeError::Thread)?;
+        self.log_in_use = disk.log_in_use();
         let history = History {
             disk: history_disk,
             options,
