@@ -166,9 +166,7 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
         if peer.next > last && !probing {
             break;
         }
-        if !send_next(common, to, peer, common.config.append_bytes_max, out) {
-            return sent;
-        }
+        send_next(common, to, peer, common.config.append_bytes_max, out);
         sent = true;
     }
     let news = common.commit().min(peer.next.previous()) > peer.commit_sent;
@@ -179,21 +177,19 @@ fn replicate(common: &Common, to: MemberId, peer: &mut Progress, out: &mut Outpu
     sent
 }
 
-/// Sends the next entries, or asks for a snapshot when what comes before them is trimmed. Returns
-/// whether either was of use.
+/// Sends the next entries, or asks for a snapshot when what comes before them is trimmed.
 fn send_next(
     common: &Common,
     to: MemberId,
     peer: &mut Progress,
     bytes_max: usize,
     out: &mut Output,
-) -> bool {
+) {
     let index = peer.next.previous();
     let Some(term) = common.log.term_at(index) else {
         return ask_for_snapshot(common, to, peer, LogIndex(0), out);
     };
     send_append(common, to, peer, EntryId { term, index }, bytes_max, out);
-    true
 }
 
 /// The last entry that `to` may be sent: all, unless it loses its vote. The entry that takes the
@@ -308,22 +304,17 @@ fn announce_commit(common: &Common, to: MemberId, peer: &mut Progress, out: &mut
     }
 }
 
-/// What the peer needs next is trimmed: never name a previous entry that is not in the log (B8). A
-/// peer that is silent would not receive a snapshot either. It must reach as far as `known`, which
-/// the peer knows to be committed.
+/// What the peer needs next is trimmed: never name a previous entry that is not in the log (B8).
+/// The snapshot must reach as far as `known`, which the peer knows to be committed. A silent peer
+/// gets none: it lags only when its window is full, and only an answer makes room there.
 fn ask_for_snapshot(
     common: &Common,
     to: MemberId,
     peer: &mut Progress,
     known: LogIndex,
     out: &mut Output,
-) -> bool {
-    if peer.is_silent(&common.config) {
-        mark!("snapshot: none for a silent peer");
-        return false;
-    }
+) {
     peer.await_snapshot();
     let (term, at_least) = (common.term(), common.log.base().index.max(known));
     out.snapshots.push(SnapshotWanted { to, term, at_least });
-    true
 }
