@@ -102,7 +102,7 @@ pub(crate) fn scan(bytes: &[u8], id: u32, log_id: &[u8; 16]) -> Scan {
             scan.flaw = Some(Flaw::Short);
         }
     }
-    if scan.flaw.is_some() {
+    if scan.flaw.is_some_and(|flaw| flaw != Flaw::Zeros) {
         later(bytes, &mut reader, &mut scan);
     }
     scan
@@ -179,5 +179,6 @@ fn later(bytes: &[u8], reader: &mut HeaderReader, scan: &mut Scan) {
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
-    bytes.iter().all(|byte| *byte == 0)
+    let mut blocks = bytes.chunks(BLOCK_BYTES);
+    blocks.all(|block| block == &[0; BLOCK_BYTES][..block.len()])
 }
