@@ -5,6 +5,7 @@
 //! their clients (`nodes`). `mixture` is what a seed decides, `verdict` runs seeds, `shrink` makes
 //! one that fails simpler.
 
+mod agenda;
 pub mod core;
 pub mod marks;
 pub mod mixture;

@@ -171,9 +171,6 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     let jobs = args.jobs();
     println!("sim: the first fresh seed is {}", args.start);
     let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
-    for (options, violation) in &batch.failed {
-        println!("seed {}: {violation}", options.seed());
-    }
     if let Some((options, violation)) = batch.failed.first() {
         report(options, violation);
     }

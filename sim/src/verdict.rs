@@ -95,7 +95,11 @@ pub fn batch<M: Mixture>(
             batch.marks.count_history();
             match ended {
                 Ok(summary) => batch.total.add(&summary),
-                Err(violation) => batch.failed.push((mixture, violation)),
+                Err(violation) => {
+                    // At once: a long run takes an hour.
+                    println!("seed {seed}: {violation}");
+                    batch.failed.push((mixture, violation));
+                }
             }
             if batch.failed.len() >= FAILURES_MAX {
                 return;

@@ -1,6 +1,6 @@
 //! What is too long for every change: run it before an issue is called done.
 
-use crate::{bench, checks, compat, faults, kube};
+use crate::{bench, checks, compat, faults, kube, planted};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_tools::shell;
@@ -18,6 +18,8 @@ pub enum Part {
     MoreNodes,
     /// The simulator finds every planted bug.
     Planted,
+    /// Scenarios find the planted bugs that are beyond the reach of seeds.
+    Scenarios,
     /// The operator's tests find every guard that is taken out.
     Faults,
     /// The comparison with etcd, and the long scenarios on Kubernetes.
@@ -54,6 +56,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::Nodes => simulate("--nodes --seeds 50000"),
         Part::MoreNodes => simulate("--nodes --start 50001 --seeds 50000 --marks-min 100"),
         Part::Planted => checks::simulate_planted(&["--planted", "all", "--seeds", "20000"]),
+        Part::Scenarios => planted::prove_scenarios(),
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
         Part::Processes => processes(),

@@ -1,12 +1,13 @@
 //! Planted bugs: the changes of two files, read, checked, and applied to one copy of the workspace.
 //!
-//! What is shipped never has them. Must not know: what a bug does, or which test finds it.
+//! What is shipped never has them. Must not know: what a bug does.
 
 use anyhow::{Context, Result, bail};
 use quorate_tools::shell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::SystemTime;
 
 /// Where the changes are: bugs of the operator, and of Raft and the log.
@@ -135,6 +136,51 @@ pub fn workspace() -> Result<PathBuf> {
         File::options().append(true).open(&copy)?.set_modified(at)?;
     }
     Ok(to)
+}
+
+/// Lets each bug live for which `docs/simulation.md` names a scenario, and demands that this fails,
+/// and passes without it.
+pub fn prove_scenarios() -> Result<()> {
+    let (copy, target) = (workspace()?, shell::target().join("planted"));
+    let result_of = |test: &str, row: &str| -> Result<String> {
+        let mut command = shell::command("cargo");
+        command.current_dir(&copy).stderr(Stdio::inherit());
+        command.args([
+            "test",
+            "--quiet",
+            "--locked",
+            "--workspace",
+            "--tests",
+            test,
+        ]);
+        command.env("CARGO_TARGET_DIR", &target);
+        let output = command.env("QUORATE_PLANTED", row).output();
+        Ok(String::from_utf8_lossy(&output.context("starting cargo")?.stdout).into_owned())
+    };
+    let mut missed = Vec::new();
+    for line in shell::read(&copy.join("docs/simulation.md"))?.lines() {
+        let cells: Vec<&str> = line
+            .split('|')
+            .map(|cell| cell.trim_matches([' ', '`']))
+            .collect();
+        if let ["", row, _, _, test, ""] = cells[..]
+            && row.parse::<u32>().is_ok()
+        {
+            let passes = result_of(test, "0")?.contains("ok. 1 passed");
+            if passes && result_of(test, row)?.contains("FAILED. 0 passed; 1 failed") {
+                println!("row {row}: found by {test}");
+            } else {
+                missed.push(format!("row {row}: {test}"));
+            }
+        }
+    }
+    if !missed.is_empty() {
+        bail!(
+            "these must fail with their bug, and only then: {}",
+            missed.join("; ")
+        );
+    }
+    Ok(())
 }
 
 fn modified(path: &Path) -> Result<SystemTime> {

@@ -64,16 +64,20 @@ fn collect(store: &mut Store) {
             store.objects.remove(&path);
         }
     }
-    let pods = store.all("pods");
     for (name, claim) in store.all("persistentvolumeclaims") {
-        let pod = name.strip_prefix("data-").and_then(|pod| pods.get(pod));
-        let used = pod.is_some_and(|pod| !pod["status"]["podIP"].is_null());
+        let used = is_mounted(store, &name);
         if !claim["metadata"]["deletionTimestamp"].is_null() && !used {
             store
                 .objects
                 .remove(&format!("{}/{name}", collection("persistentvolumeclaims")));
         }
     }
+}
+
+fn is_mounted(store: &Store, claim: &str) -> bool {
+    let pod = claim.strip_prefix("data-");
+    let pod = pod.and_then(|pod| store.object("pods", pod));
+    pod.is_some_and(|pod| !pod["status"]["podIP"].is_null())
 }
 
 /// Sets that are deleted and leave their pods alone.
@@ -119,10 +123,8 @@ fn let_go_of_cluster(store: &mut Store) {
 
 /// The provisioner: a bound claim has a capacity, which follows what it asks for.
 fn resize(store: &mut Store) {
-    let pods = store.all("pods");
     for (name, mut claim) in store.all("persistentvolumeclaims") {
-        let pod = name.strip_prefix("data-").and_then(|pod| pods.get(pod));
-        let used = pod.is_some_and(|pod| !pod["status"]["podIP"].is_null());
+        let used = is_mounted(store, &name);
         let bound = claim["status"]["phase"] == "Bound";
         let asked = claim["spec"]["resources"]["requests"]["storage"].clone();
         let more = api::bytes(&asked) > api::bytes(&claim["status"]["capacity"]["storage"]);
@@ -195,7 +197,7 @@ fn reconcile_sets(store: &mut Store) {
         for slot in 0..wanted {
             let pod = format!("{name}-{slot}");
             let claim = format!("data-{pod}");
-            let live = store.all("persistentvolumeclaims").get(&claim).cloned();
+            let live = store.object("persistentvolumeclaims", &claim).cloned();
             let terminating = live
                 .as_ref()
                 .is_some_and(|live| !live["metadata"]["deletionTimestamp"].is_null());

@@ -109,6 +109,11 @@ impl World<'_> {
             self.with_now(leader, |running| {
                 let _ = running.node.transfer_leadership(to, &mut running.out);
             })?;
+            // Now and then the call to take over reaches a process that knows no leader.
+            if self.faults && self.options.crash > 0 && self.sequence.is_multiple_of(32) {
+                self.crash(to);
+                self.restart(to)?;
+            }
         }
         if self.tape.chance(self.options.transfers)
             && let Some(member) = self.tape.pick(members).copied()

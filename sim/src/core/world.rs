@@ -4,6 +4,7 @@
 //! event. All choices come from the tape. Fault phase first; then everything heals, clients go on
 //! until they are served again, and fall silent; then what must be true at the end is asked.
 
+use crate::agenda::Agenda;
 use crate::core::checkers::{Checks, Hosts};
 use crate::core::host::{Host, Running};
 use crate::core::machine::mix;
@@ -18,7 +19,6 @@ use quorate_node::internals::env::sim::Tape;
 use quorate_raft::{
     Envelope, LogIndex, MemberId, Membership, Notice, Output, Persist, PersistId, SnapshotMeta,
 };
-use std::collections::BTreeMap;
 
 /// What can happen.
 pub(crate) enum Event {
@@ -99,7 +99,7 @@ pub struct World<'t> {
     pub(crate) tape: Tape,
     pub(crate) now: u64,
     pub(crate) sequence: u64,
-    queue: BTreeMap<(u64, u64), Event>,
+    queue: Agenda<Event>,
     pub(crate) hosts: Hosts,
     pub(crate) net: Net,
     pub(crate) checks: Checks,
@@ -134,7 +134,7 @@ impl<'t> World<'t> {
             options,
             now: 0,
             sequence: 0,
-            queue: BTreeMap::new(),
+            queue: Agenda::new(),
             hosts: Hosts::new(),
             net: Net::default(),
             checks: Checks::default(),
@@ -205,7 +205,7 @@ impl<'t> World<'t> {
     }
 
     fn next(&mut self) -> Result<(), Violation> {
-        let ((time, _), event) = self.queue.pop_first().expect("the clock always ticks");
+        let ((time, _), event) = self.queue.pop().expect("the clock always ticks");
         assert!(time >= self.now, "time goes forward");
         self.now = time;
         self.summary.events += 1;
@@ -343,6 +343,8 @@ impl<'t> World<'t> {
             snapshots,
             notices,
         } = std::mem::take(&mut running.out);
+        // Only a write or a snapshot changes the log, and a new membership is announced.
+        let may_change_log = !persist.is_empty() || !notices.is_empty();
         if let Err(what) = self.persist(member, persist, &mut running)? {
             self.host(member).running = Some(running);
             self.fail(member, &what);
@@ -370,7 +372,9 @@ impl<'t> World<'t> {
         running.waiting.extend(after_persist);
         let released = running.released();
         self.checks.log_is_as_written(member, &running)?;
-        self.checks.membership_in_force(member, &running)?;
+        if may_change_log {
+            self.checks.membership_in_force(member, &running)?;
+        }
         self.note(running.node.term().0);
         self.note(running.node.commit().0);
         self.host(member).running = Some(running);

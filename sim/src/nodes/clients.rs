@@ -30,6 +30,15 @@ pub fn start(world: &Arc<World>) {
     if world.options.transfers_ms > 0 {
         world.spawn(move_leaders);
     }
+    if world.options.stop_questions {
+        for number in 0..world.machines.len() {
+            world.spawn(move |world, tape| {
+                while world.has_faults() {
+                    ask_to_stop(world, &world.machines[number], tape);
+                }
+            });
+        }
+    }
 }
 
 fn run(world: &World, number: u64, tape: &mut Tape) {
@@ -79,6 +88,33 @@ fn move_leaders(world: &World, tape: &mut Tape) {
                 .is_ok()
         });
     }
+}
+
+/// Asks a member whether it may stop. A leader must not count on voters that have been down since
+/// before its term began.
+fn ask_to_stop(world: &World, machine: &Machine, tape: &mut Tape) -> Option<()> {
+    let (before, since_ns) = (machine.status(), world.threads.now_ns());
+    world.pause(tape, 500);
+    let (before, now) = (before?, machine.status()?);
+    let id = now.member_id;
+    let verdict = machine.ask(move |client| async move {
+        client.call(Terms::default()).can_stop(id).await.ok()
+    })??;
+    let options = &world.options;
+    let has_fixed_voters = options.changes_ms == 0 && options.data_loss == 0 && !options.operator;
+    if verdict.allowed && has_fixed_voters && (1..now.term).contains(&before.term) {
+        let machines = world.machines.iter();
+        let down = machines.filter(|it| it.number != machine.number && it.is_down_since(since_ns));
+        let down = down.count() as u64;
+        let is_safe = down == 0 || 2 * (down + 1) < options.voters;
+        world.observer.ensure(is_safe, "keeps-quorum", || {
+            format!(
+                "{} says that it may stop while {down} voters are down",
+                machine.name
+            )
+        });
+    }
+    Some(())
 }
 
 fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Request {

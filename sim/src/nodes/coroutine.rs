@@ -1,7 +1,8 @@
 //! What a simulated thread runs on: a stack of its own, used again when the thread has ended.
 
 use generator::{Generator, Gn};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Room for the frames of a thread, in words.
@@ -26,13 +27,18 @@ pub struct Coroutine {
 thread_local! {
     /// Coroutines without work. Making one takes longer than most of what threads do.
     static IDLE: RefCell<Vec<Coroutine>> = const { RefCell::new(Vec::new()) };
+    /// Tells the coroutine that is resumed next to unwind instead of going on.
+    static IS_KILLED: Cell<bool> = const { Cell::new(false) };
 }
+
+/// What a killed thread unwinds with.
+struct Killed;
 
 impl Coroutine {
     pub fn with(work: Work) -> Self {
         let idle = IDLE.with_borrow_mut(Vec::pop);
         let coroutine = idle.unwrap_or_else(Self::new);
-        coroutine.give(Some(work));
+        coroutine.replace_work(Some(work));
         coroutine
     }
 
@@ -42,7 +48,11 @@ impl Coroutine {
         let next = move || given.lock().unwrap_or_else(PoisonError::into_inner).take();
         let live = move || {
             while let Some(work) = next() {
-                work();
+                if let Err(panic) = catch_unwind(AssertUnwindSafe(work))
+                    && !panic.is::<Killed>()
+                {
+                    resume_unwind(panic);
+                }
                 yield_as(Turn::Ended);
             }
             Turn::Ended
@@ -53,8 +63,9 @@ impl Coroutine {
         }
     }
 
-    fn give(&self, work: Option<Work>) {
-        *self.work.lock().unwrap_or_else(PoisonError::into_inner) = work;
+    fn replace_work(&self, work: Option<Work>) -> Option<Work> {
+        let mut given = self.work.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut given, work)
     }
 
     /// Runs the thread until it waits or has ended. A panic in it is passed on.
@@ -69,15 +80,21 @@ impl Coroutine {
 
     /// Ends a thread where it waits: what is on its stack is dropped.
     pub fn end(mut self) {
-        self.stack.cancel();
-        // Work that never began.
-        self.give(None);
+        let has_begun = self.replace_work(None).is_none();
+        if has_begun {
+            IS_KILLED.set(true);
+            assert_eq!(self.run(), Turn::Ended, "a killed thread waits");
+        }
+        self.retire();
     }
 }
 
 /// Has the thread that calls it wait.
 pub fn rest() {
     yield_as(Turn::Rests);
+    if IS_KILLED.take() {
+        resume_unwind(Box::new(Killed));
+    }
 }
 
 #[expect(

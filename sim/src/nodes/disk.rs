@@ -1,9 +1,9 @@
 //! The disk of a machine, as its process knows it: what it does takes time, and when the machine
 //! stops in the midst of something, the process never hears of it.
 
-use super::crash_states;
 use super::machine::Machine;
 use super::threads::Process;
+use super::{crash_states, traps};
 use quorate_node::internals::env::threads::sleep;
 use quorate_node::internals::env::{Disk, File, OpenMode, Space};
 use std::io;
@@ -43,20 +43,24 @@ impl Device {
 
 impl Disk for Device {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>> {
+        traps::touch(&self.machine, path);
         let file = self.done(self.machine.disk.open(path, mode))?;
         let device = self.clone();
         Ok(Box::new(OpenFile { file, device }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        traps::touch(&self.machine, to);
         self.done(self.machine.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
+        traps::touch(&self.machine, path);
         self.done(self.machine.disk.remove(path))
     }
 
     fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
+        traps::touch(&self.machine, from);
         self.done(self.machine.disk.hard_link(from, to))
     }
 

@@ -5,7 +5,7 @@
 use super::machine::Machine;
 use super::options::Options;
 use super::world::{World, sleep_ms};
-use super::{crash_states, damage};
+use super::{crash_states, damage, traps};
 use crate::mixture::one_of;
 use quorate_node::internals::env::sim::{Fault as DiskFault, Tape};
 use std::sync::Arc;
@@ -37,12 +37,18 @@ pub fn start(world: &Arc<World>) {
             let machine = &world.machines[number];
             on_machine(world, machine, machine.number == fragile, tape);
         });
+        if world.options.traps {
+            world.spawn(move |world, tape| traps::set(world, &world.machines[number], tape));
+        }
     }
     if world.options.cuts_ms > 0 {
         world.spawn(on_network);
     }
     if world.options.blackouts_ms > 0 {
         world.spawn(blackouts);
+    }
+    if world.options.starvation {
+        world.spawn(starvation);
     }
     if world.options.crash_states {
         world.spawn(crash_states::enumerate);
@@ -155,6 +161,14 @@ fn restore_later(world: &World, machine: &Machine, tape: &mut Tape) {
     world.pause(tape, 5000);
     machine.note("has its usual disk again");
     machine.restore_device(&world.options);
+}
+
+fn starvation(world: &World, tape: &mut Tape) {
+    while world.has_faults() {
+        world.summary.lock().faults += 1;
+        let machine = world.any_machine(tape);
+        machine.starve(|| _ = world.pause(tape, 4000));
+    }
 }
 
 fn blackouts(world: &World, tape: &mut Tape) {

@@ -10,6 +10,7 @@ use super::network::SimNetwork;
 use super::observer::{FORK, Observer};
 use super::options::Options;
 use super::threads::{MachineClock, Process, Threads};
+use super::traps::Trap;
 use super::world::{POLL_MS, sleep_ms};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
@@ -43,6 +44,7 @@ pub struct Machine {
     /// What the next process is started with; `None`: nothing is to run here.
     pub program: Mutex<Option<Program>>,
     pub harm: Mutex<Harm>,
+    pub trap: Mutex<Option<Trap>>,
     pub recording: Mutex<Recording>,
     network: Arc<SimNetwork>,
     observer: Observer,
@@ -80,6 +82,8 @@ struct State {
     process: Option<Process>,
     node: Option<Node>,
     exit: Option<Exit>,
+    /// When the last process ended.
+    ended_ns: u64,
     /// The mean time of a sync.
     sync_us: u64,
     /// A sync of this process was slow enough to pass for a disk that hangs.
@@ -111,6 +115,7 @@ impl Machine {
             threads: Arc::clone(threads),
             program: Mutex::default(),
             harm: Mutex::default(),
+            trap: Mutex::default(),
             recording: Mutex::default(),
             network: Arc::clone(network),
             observer: observer.clone(),
@@ -119,6 +124,7 @@ impl Machine {
                 process: None,
                 node: None,
                 exit: None,
+                ended_ns: 0,
                 sync_us: 0,
                 has_stalled: false,
             }),
@@ -272,6 +278,7 @@ impl Machine {
     pub fn end(&self) {
         let mut state = self.state.lock();
         let (process, node) = (state.process.take(), state.node.take());
+        state.ended_ns = self.threads.now_ns();
         drop(state);
         // What its threads would tidy up does not happen any more.
         self.disk.kill_process();
@@ -293,6 +300,14 @@ impl Machine {
         pause();
         self.note("resumes");
         self.threads.resume(process);
+    }
+
+    /// During `pause` some threads of the process wait long for their turn, while others run.
+    pub fn starve(&self, pause: impl FnOnce()) {
+        self.note("is starved of CPU");
+        self.threads.starve(self.state.lock().process);
+        pause();
+        self.threads.starve(None);
     }
 
     /// Puts in an empty disk. The node on it waits to be told which member it is.
@@ -331,6 +346,11 @@ impl Machine {
 
     pub fn runs(&self) -> bool {
         self.state.lock().process.is_some()
+    }
+
+    /// Whether no process has run here since that moment.
+    pub fn is_down_since(&self, moment_ns: u64) -> bool {
+        !self.runs() && self.state.lock().ended_ns < moment_ns
     }
 
     /// The last time that a process ended by itself on this disk.

@@ -20,6 +20,7 @@ mod observer;
 mod options;
 mod revisions;
 mod threads;
+mod traps;
 mod world;
 
 pub use options::Options;

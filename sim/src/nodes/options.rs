@@ -52,6 +52,12 @@ pub struct Options {
     pub blackouts_ms: u64,
     /// Whether a run of syncs is recorded, and every state recovered that a crash could leave.
     pub crash_states: bool,
+    /// Whether disks fail, or lose power, in the midst of rare operations.
+    pub traps: bool,
+    /// Whether threads of one process after the other wait long for a core.
+    pub starvation: bool,
+    /// Whether leaders are asked which members may stop.
+    pub stop_questions: bool,
     /// Whether the operator runs the cluster. The next four need it.
     pub operator: bool,
     /// Of a thousand of its effects, those that fail, or whose answer is lost.
@@ -87,6 +93,9 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "crash-states": crash_states = false;
+    "stop-questions": stop_questions = false;
+    "traps": traps = false;
+    "starvation": starvation = false;
     "data-loss": data_loss = 0;
     "damage": damage = 0;
     "blackouts": blackouts_ms = 0;
@@ -147,6 +156,9 @@ impl Mixture for Options {
             blackouts_ms: maybe(tape, 150, &[30_000]),
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
+            traps: false,
+            starvation: false,
+            stop_questions: false,
             operator_faults: 0,
             stale_reads: 0,
             meddling_ms: 0,
@@ -174,6 +186,10 @@ impl Mixture for Options {
         if options.disaster {
             (options.changes_ms, options.damage, options.data_loss) = (0, 0, 0);
         }
+        // What is new is drawn last, so that most seeds keep their history.
+        options.traps = tape.chance(120) && !options.disaster;
+        options.starvation = tape.chance(100);
+        options.stop_questions = tape.chance(30);
         options
     }
 

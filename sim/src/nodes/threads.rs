@@ -6,6 +6,7 @@
 //! Must not know: what the threads do.
 
 use super::coroutine::{self, Coroutine, Turn, Work};
+use crate::agenda::{Agenda, Due};
 use quorate_node::internals::env::sim::Tape;
 use quorate_node::internals::env::sim::threads::{Scheduler, ThreadId, install};
 use quorate_node::internals::env::{Clock, Rng, Timer};
@@ -25,6 +26,8 @@ pub struct Process(pub u64);
 
 /// The longest time until a thread that was woken runs.
 const WAKE_NS_MAX: u64 = 30_000;
+/// The same for one wake-up in twenty of a process that is starved.
+const STARVED_NS_MAX: u64 = 600_000_000;
 /// So many turns without any time passing, and somebody waits without resting.
 const TURNS_PER_MOMENT_MAX: u64 = 1_000_000;
 
@@ -38,19 +41,18 @@ struct Thread {
     woken: bool,
 }
 
-/// A moment, and the place among all that are due then.
-type Due = (u64, u64);
-
 struct State {
     tape: Tape,
     now_ns: u64,
     next: u64,
     threads: BTreeMap<ThreadId, Thread>,
-    due: BTreeMap<Due, ThreadId>,
+    due: Agenda<ThreadId>,
     alarms: BTreeMap<Due, Waker>,
     running: (ThreadId, Process),
     /// Processes that do not run until they are told to go on.
     stopped: BTreeSet<Process>,
+    /// A process whose threads sometimes wait long for a core.
+    starved: Option<Process>,
     /// Threads whose turn has come while their process was stopped.
     missed: Vec<(Process, ThreadId)>,
     names: BTreeMap<Process, String>,
@@ -73,10 +75,11 @@ impl Threads {
             now_ns: 0,
             next: 1,
             threads: BTreeMap::new(),
-            due: BTreeMap::new(),
+            due: Agenda::new(),
             alarms: BTreeMap::new(),
             running: (ThreadId(0), Process::default()),
             stopped: BTreeSet::new(),
+            starved: None,
             missed: Vec::new(),
             names: BTreeMap::new(),
             dying: None,
@@ -167,7 +170,7 @@ impl Threads {
     fn turn(&self) {
         let mut state = self.state();
         let alarm = state.alarms.first_key_value().map(|(due, _)| *due);
-        let thread = state.due.first_key_value().map(|(due, _)| *due);
+        let thread = state.due.next_due();
         let next = alarm.into_iter().chain(thread).min();
         let next = next.unwrap_or_else(|| panic!("every thread waits for another"));
         state.pass_to(next.0);
@@ -175,7 +178,7 @@ impl Threads {
             drop(state);
             return waker.wake();
         }
-        let id = state.due.remove(&next).expect("one of the two");
+        let (_, id) = state.due.pop().expect("one of the two");
         let thread = state.threads.get_mut(&id).expect("only threads are due");
         let process = thread.process;
         thread.due = None;
@@ -206,6 +209,10 @@ impl Threads {
     /// A process that runs nothing until [`Threads::resume`]; others do not notice.
     pub fn stop(&self, process: Process) {
         self.state().stopped.insert(process);
+    }
+
+    pub fn starve(&self, process: Option<Process>) {
+        self.state().starved = process;
     }
 
     pub fn resume(&self, process: Process) {
@@ -244,7 +251,7 @@ impl Threads {
             return false;
         };
         if let Some(due) = due {
-            state.due.remove(&due);
+            state.due.remove(due);
         }
         let running = std::mem::replace(&mut state.running, (id, process));
         drop(state);
@@ -261,17 +268,21 @@ impl State {
     fn forget(&mut self, id: ThreadId) -> Option<Thread> {
         let thread = self.threads.remove(&id)?;
         if let Some(due) = thread.due {
-            self.due.remove(&due);
+            self.due.remove(due);
         }
         Some(thread)
     }
 
     fn set_due(&mut self, id: ThreadId, after_ns: u64) {
-        // Those that are due at one moment run in whatever order.
-        let due = (self.now_ns.saturating_add(after_ns), self.tape.next_u64());
         let thread = self.threads.get_mut(&id).expect("a thread that lives");
+        let mut at_ns = self.now_ns.saturating_add(after_ns);
+        if self.starved == Some(thread.process) && self.tape.chance(50) {
+            at_ns = at_ns.saturating_add(self.tape.below(STARVED_NS_MAX));
+        }
+        // Those that are due at one moment run in whatever order.
+        let due = (at_ns, self.tape.next_u64());
         if let Some(before) = thread.due.replace(due) {
-            self.due.remove(&before);
+            self.due.remove(before);
         }
         self.due.insert(due, id);
     }

@@ -1,0 +1,32 @@
+//! What is due when. Few things are, and most of them soon, so a sorted list beats a tree.
+
+/// A moment, and the place among all that is due then.
+pub type Due = (u64, u64);
+
+/// Sorted so that what is due next comes last.
+pub struct Agenda<T>(Vec<(Due, T)>);
+
+impl<T> Agenda<T> {
+    pub fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub fn insert(&mut self, due: Due, item: T) {
+        let later = self.0.iter().rposition(|(other, _)| *other > due);
+        self.0.insert(later.map_or(0, |at| at + 1), (due, item));
+    }
+
+    pub fn remove(&mut self, due: Due) {
+        if let Some(at) = self.0.iter().rposition(|(other, _)| *other == due) {
+            self.0.remove(at);
+        }
+    }
+
+    pub fn next_due(&self) -> Option<Due> {
+        self.0.last().map(|(due, _)| *due)
+    }
+
+    pub fn pop(&mut self) -> Option<(Due, T)> {
+        self.0.pop()
+    }
+}

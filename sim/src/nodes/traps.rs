@@ -1,0 +1,76 @@
+//! Faults that wait for their moment: a disk fails, or loses power, just after a node has begun
+//! something with a certain file. Faults at random times nearly always hit an append to the log.
+
+use super::machine::Machine;
+use super::world::{POLL_MS, World, sleep_ms};
+use crate::mixture::one_of;
+use quorate_node::internals::env::sim::{Fault, Tape};
+use std::sync::Arc;
+
+/// Parts of the paths that are aimed at.
+const TARGETS: [&str; 6] = ["identity", "peers", ".wal", ".rev", "MANIFEST", "incoming"];
+
+#[derive(Debug)]
+pub struct Trap {
+    target: &'static str,
+    /// How often such a file may be opened, renamed, linked or removed unharmed.
+    spared: u64,
+    effect: Effect,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Effect {
+    Error(Fault),
+    /// The machine stops after so many more operations of its disk.
+    Stop(u64),
+}
+
+/// Sets one trap after the other on a machine.
+pub fn set(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
+    while world.has_faults() {
+        let effect = match tape.below(6) {
+            0 => Effect::Error(Fault::SyncFails),
+            1 => Effect::Error(Fault::WriteFails),
+            2 => Effect::Error(Fault::ReadFails(tape.below(3))),
+            _ => Effect::Stop(tape.below(10)),
+        };
+        *machine.trap.lock() = Some(Trap {
+            target: one_of(tape, &TARGETS),
+            spared: tape.below(6),
+            effect,
+        });
+        let until_ms = world.now_ms() + 10_000;
+        while machine.trap.lock().is_some() && world.now_ms() < until_ms && world.has_faults() {
+            sleep_ms(POLL_MS);
+        }
+        if machine.trap.lock().take().is_none() {
+            world.summary.lock().faults += 1;
+            world.pause(tape, 1000);
+            if let Effect::Stop(_) = effect {
+                machine.lose_power();
+            }
+        }
+    }
+    machine.disk.forget_faults();
+}
+
+/// Called before a node does something with the file of this name.
+pub fn touch(machine: &Machine, path: &str) {
+    let sprung = machine.trap.lock().take_if(|trap| {
+        // The disk of a machine that has stopped must not come back to life.
+        let is_target = path.contains(trap.target) && machine.runs() && !machine.disk.has_failed();
+        let springs = is_target && trap.spared == 0;
+        trap.spared = trap.spared.saturating_sub(u64::from(is_target));
+        springs
+    });
+    let Some(Trap { effect, .. }) = sprung else {
+        return;
+    };
+    machine.note(&format!("touches {path}, which sets off {effect:?}"));
+    match effect {
+        // One at a time: what fails twice in a row is damage.
+        Effect::Error(_) if machine.disk.has_fault() => {}
+        Effect::Error(fault) => machine.disk.inject(fault),
+        Effect::Stop(operations) => machine.disk.stop_after(operations),
+    }
+}
