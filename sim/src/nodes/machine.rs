@@ -298,8 +298,11 @@ impl Machine {
         self.note("is suspended");
         self.threads.stop(process);
         pause();
-        self.note("resumes");
-        self.threads.resume(process);
+        // A machine that has stopped stays so until it loses power.
+        if !self.disk.has_failed() {
+            self.note("resumes");
+            self.threads.resume(process);
+        }
     }
 
     /// During `pause` some threads of the process wait long for their turn, while others run.
