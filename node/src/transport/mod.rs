@@ -85,7 +85,8 @@ pub trait Sink: Send + Sync {
     ///
     /// # Errors
     /// Why not; [`HelloRefusal::Unconfirmed`] for a peer that was never seen and is not known.
-    fn admit(&self, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal>;
+    fn admit(&self, local: u64, peer: u64, life: PeerLife, known: bool)
+    -> Result<(), HelloRefusal>;
     fn seen(&self, peer: u64) -> Option<PeerStart>;
     /// Whether a peer leads, as far as is known here.
     fn leads(&self, peer: u64) -> bool;

@@ -474,11 +474,11 @@ fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Opt
         return (!ours).then_some(HelloRefusal::Unconfirmed);
     }
     let sink = &*shared.sink;
-    match sink.admit(hello.from, hello.life, false) {
+    match sink.admit(local.member, hello.from, hello.life, false) {
         Err(HelloRefusal::Unconfirmed)
             if introduction::is_confirmed(local, &shared.links, sink, hello) =>
         {
-            sink.admit(hello.from, hello.life, true).err()
+            sink.admit(local.member, hello.from, hello.life, true).err()
         }
         other => other.err(),
     }

@@ -264,7 +264,7 @@ impl Link {
             "it accepts us and does not say which life of the member it is".to_owned(),
         ))?;
         self.sink
-            .admit(self.peer, life, true)
+            .admit(self.local.member, self.peer, life, true)
             .map_err(ConnectError::RefusedHere)?;
         stream
             .socket()

@@ -74,7 +74,7 @@ impl Sink for Recorder {
         self.changed.notify_all();
     }
 
-    fn admit(&self, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal> {
+    fn admit(&self, _: u64, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal> {
         let mut state = self.state.lock();
         if state.stale == Some(peer) {
             return Err(HelloRefusal::Stale(SEEN));

@@ -134,11 +134,11 @@ impl PeerSink {
     /// makes it.
     fn introduce(
         &self,
+        seen: &mut PeersSeen,
         peer: u64,
         life: PeerLife,
         known: bool,
     ) -> Result<PeerDecision, crate::storage::Error> {
-        let mut seen = self.seen.lock();
         if seen.is_full()
             && let Some(reader) = self.shared.reader.load().as_ref()
         {
@@ -183,7 +183,13 @@ impl Sink for PeerSink {
         counters
     }
 
-    fn admit(&self, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal> {
+    fn admit(
+        &self,
+        local: u64,
+        peer: u64,
+        life: PeerLife,
+        known: bool,
+    ) -> Result<(), HelloRefusal> {
         let reader = self.shared.reader.load();
         if reader
             .as_ref()
@@ -191,7 +197,13 @@ impl Sink for PeerSink {
         {
             return Err(HelloRefusal::Removed);
         }
-        let why = match self.introduce(peer, life, known) {
+        let mut seen = self.seen.lock();
+        // A handshake may outlast the member that began it, and a peer names its directory
+        // differently to the next member in this process.
+        if self.shared.status.load().member_id != local {
+            return Err(HelloRefusal::NotReady);
+        }
+        let why = match self.introduce(&mut seen, peer, life, known) {
             Ok(PeerDecision::Accept | PeerDecision::AcceptNew) => return Ok(()),
             Ok(PeerDecision::Unseen) => return Err(HelloRefusal::Unconfirmed),
             Ok(PeerDecision::Refuse(why)) => why,

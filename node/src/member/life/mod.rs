@@ -172,6 +172,10 @@ impl Lifecycle {
     fn create_member(&mut self, new: &NewMember) -> Result<(), GenesisError> {
         let mut seen = self.seen.lock();
         let opened = genesis::create_member(&self.env.disk, &mut self.dir, &mut seen, new)?;
+        // Before a peer can be added to the new list. Requests wait until the member runs.
+        self.shared
+            .status
+            .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
         drop(seen);
         self.opened = Some(opened);
         tracing::info!(
@@ -303,10 +307,7 @@ impl Lifecycle {
             return Err(AdminError::InvalidPeerUrls { url: bad.clone() });
         }
         self.create_member(new)
-            .map_err(|error| AdminError::Invalid(error.to_string()))?;
-        // Whoever hears of it may go on at once: requests wait until the member runs.
-        self.show(Phase::Joined);
-        Ok(())
+            .map_err(|error| AdminError::Invalid(error.to_string()))
     }
 
     fn show(&self, phase: Phase) {
