@@ -106,10 +106,10 @@ fn pick_file(disk: &SimDisk, tape: &mut Tape) -> Option<String> {
 
 /// Lets a process that died before the machine did leave nothing in the page cache, as a start
 /// does.
-fn read_from_device(disk: &SimDisk) {
+pub(super) fn read_from_device(disk: &SimDisk) {
     for file in disk.list(DIR).unwrap_or_default() {
         if let Ok(file) = disk.open(&path(&file), OpenMode::Existing) {
-            // A fork has no faults: neither can fail.
+            // Between two lives there are no faults: neither can fail.
             let _ = file.sync().and_then(|()| file.drop_cache(0, 0));
         }
     }

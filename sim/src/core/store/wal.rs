@@ -4,7 +4,7 @@
 //! told to begin behind it. What the log gives back after a crash is compared with what it had
 //! said was durable: nothing of that may be missing, and nothing may appear that was never written.
 
-use super::damage::Harm;
+use super::damage::{Harm, read_from_device};
 use super::{Damage, Durable, Recovery};
 use crate::core::machine::{Machine, fingerprint};
 use crate::core::options::Options;
@@ -32,6 +32,8 @@ pub struct WalStore {
     synced: Position,
     /// The disk was damaged: that may be found from now on.
     rotten: bool,
+    /// No recovery has ended since: more damage might hit the proof of the first.
+    awaits_verdict: bool,
     /// How recovery would have ended, had the power loss left something else behind.
     otherwise: Result<(), String>,
     /// Chance of a mark after a sync, per thousand.
@@ -57,6 +59,7 @@ impl WalStore {
             written: Vec::new(),
             synced: Position::default(),
             rotten: false,
+            awaits_verdict: false,
             otherwise: Ok(()),
             idle: options.idle,
             sync_error: options.sync_error,
@@ -181,7 +184,7 @@ impl WalStore {
 
     /// Damages the log's files in one place.
     pub(super) fn damage(&mut self, tape: &mut Tape) -> Damage {
-        let Some(harm) = Harm::draw(&self.disk, tape) else {
+        let Some(harm) = Harm::draw(&self.disk, tape).filter(|_| !self.awaits_verdict) else {
             return Damage::None;
         };
         let fork = self.disk.fork(0);
@@ -190,7 +193,9 @@ impl WalStore {
             return Damage::Undecidable;
         }
         harm.inflict(&self.disk);
-        self.rotten = true;
+        // The proof by which it can be told must not go with a power loss during the recovery.
+        read_from_device(&self.disk);
+        (self.rotten, self.awaits_verdict) = (true, true);
         Damage::Done(harm.to_string())
     }
 
@@ -224,6 +229,7 @@ impl WalStore {
             };
         }
         self.durable = recovered;
+        self.awaits_verdict = false;
         self.written.clear();
         self.synced = wal.synced();
         self.wal = Some(wal);
