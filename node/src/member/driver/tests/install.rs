@@ -412,13 +412,44 @@ fn a_member_answers_only_its_leader_while_it_opens_a_received_state() {
     driver.core.collect();
     let sent = driver.core.take_effects().send;
     assert!(sent.iter().all(|(to, _)| *to == LEADER) && !sent.is_empty());
+    finish_exchange(&mut driver);
+    assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+    assert_eq!(driver.core.store().digest(), digest);
+}
+
+fn finish_exchange(driver: &mut Driver) {
     while driver.exchange.is_some() {
         let mut batch = Vec::new();
         let inbox = &driver.shared.turns.inbox;
         inbox.wait_and_drain(&mut batch, Duration::from_secs(60));
         driver.turn(&mut batch).unwrap();
     }
-    assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+}
+
+#[test]
+fn a_snapshot_whose_entries_have_come_meanwhile_leaves_the_log_alone() {
+    let new = member();
+    let disk = follower(&new).0;
+    let (snapshot, meta, digest) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    hear_leader(&mut driver);
+    driver
+        .install(arrived(&disk, (&snapshot, &meta), LEADER).0)
+        .unwrap();
+    let all = log(&new, NEW);
+    let append = Envelope {
+        from: MemberId(LEADER),
+        to: MemberId(driver.core.id()),
+        term: Term(TERM),
+        message: Message::Append {
+            prev: all[0].id,
+            entries: all[1..].into(),
+            commit: LogIndex(NEW),
+        },
+    };
+    let (from, messages) = (LEADER, vec![PeerMessage::Raft(append)]);
+    driver.core.input(Input::Messages { from, messages });
+    finish_exchange(&mut driver);
     assert_eq!(driver.core.store().digest(), digest);
 }
 
