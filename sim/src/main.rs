@@ -1,6 +1,6 @@
 //! `cargo xtask sim`: runs seeds, or replays one.
 
-use clap::Parser;
+use clap::{Parser, value_parser};
 use quorate_sim::marks::Marks;
 use quorate_sim::mixture::Mixture;
 use quorate_sim::shrink::{Simpler, shrink};
@@ -9,7 +9,7 @@ use quorate_sim::verdict::{Total, batch, keep_panics_quiet, verdict};
 use quorate_sim::violation::Violation;
 use quorate_sim::{core, nodes};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -18,6 +18,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How many events are shown of a history that failed.
 const TAIL_LINES: usize = 25;
+/// The flags that make sense for many seeds only.
+const BATCH: [&str; 7] = [
+    "seeds",
+    "start",
+    "regression",
+    "every",
+    "marks",
+    "marks_min",
+    "jobs",
+];
 
 /// Simulates whole clusters: real Raft, real write-ahead log, simulated disks, network and time.
 #[derive(Parser)]
@@ -27,16 +37,16 @@ const TAIL_LINES: usize = 25;
     cargo xtask sim -- --nodes --seeds 3000")]
 struct Args {
     /// Run this one seed.
-    #[arg(long, conflicts_with_all = ["seeds", "regression"])]
+    #[arg(long, conflicts_with_all = BATCH)]
     seed: Option<u64>,
     /// Run this many seeds.
-    #[arg(long, default_value_t = 1000)]
-    seeds: usize,
+    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(..=100_000_000))]
+    seeds: u32,
     /// The first of them.
     #[arg(long, default_value_t = 1)]
     start: u64,
     /// Print every event of the seed.
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     trace: bool,
     /// Run the seeds first that have failed once.
     #[arg(long)]
@@ -45,32 +55,36 @@ struct Args {
     #[arg(long)]
     nodes: bool,
     /// Run every Nth seed from the first on. Of whole nodes, multiples of 25 have the operator.
-    #[arg(long, value_name = "N", default_value = "1", conflicts_with = "seed")]
+    #[arg(long, value_name = "N", default_value = "1")]
     every: NonZeroUsize,
     /// Add to this file how many histories have reached each marked branch.
-    #[arg(long, value_name = "FILE", conflicts_with = "seed")]
+    #[arg(long, value_name = "FILE")]
     marks: Option<PathBuf>,
     /// Fail unless every mark in that file has been reached so often.
     #[arg(long, value_name = "N", requires = "marks")]
     marks_min: Option<u64>,
     /// Threads; all cores by default. The result does not depend on it.
-    #[arg(long)]
-    jobs: Option<NonZeroUsize>,
+    #[arg(long, value_parser = value_parser!(u16).range(1..=1024))]
+    jobs: Option<u16>,
     /// Without these kinds of fault or demand, separated by commas.
-    #[arg(long, value_delimiter = ',', requires = "seed")]
+    #[arg(long, value_delimiter = ',', requires = "seed", conflicts_with_all = BATCH)]
     without: Vec<String>,
     /// First voters, instead of what the seed draws.
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
+    #[arg(value_parser = value_parser!(u64).range(1..=7))]
     voters: Option<u64>,
     /// Ticks of the fault phase, instead of what the seed draws.
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
+    #[arg(value_parser = value_parser!(u64).range(1..=1_000_000))]
     ticks: Option<u64>,
 }
 
 impl Args {
     fn jobs(&self) -> NonZeroUsize {
         let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-        self.jobs.unwrap_or(cores)
+        self.jobs
+            .and_then(|jobs| NonZeroUsize::new(jobs.into()))
+            .unwrap_or(cores)
     }
 
     fn seeds<M: Mixture>(&self) -> Vec<u64> {
@@ -80,7 +94,7 @@ impl Args {
         });
         let listed = listed.filter(|_| self.regression);
         let fresh = (self.start..=u64::MAX).step_by(self.every.get());
-        listed.chain(fresh.take(self.seeds)).collect()
+        listed.chain(fresh.take(self.seeds as usize)).collect()
     }
 }
 
@@ -129,17 +143,17 @@ fn one<M: Mixture>(seed: u64, args: &Args) -> Result<bool, String> {
             Ok(false)
         }
         Err(violation) => {
-            report(&options, &violation);
+            report(&options, &simpler, &violation);
             Ok(false)
         }
     }
 }
 
 /// Says what failed, shows the end of the simplest history that fails alike, and how to replay it.
-fn report<M: Mixture>(options: &M, violation: &Violation) {
+fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
     println!("{violation}");
     println!("  {options}");
-    let simpler = shrink(options, violation);
+    let simpler = given.and(shrink(options, violation));
     let smallest = simpler
         .of(options.clone())
         .unwrap_or_else(|_| options.clone());
@@ -153,7 +167,7 @@ fn report<M: Mixture>(options: &M, violation: &Violation) {
         println!("    {violation}");
     }
     let (seed, flag) = (options.seed(), M::FLAG);
-    println!("  replay   cargo xtask sim --{flag} --seed {seed} --trace");
+    println!("  replay   cargo xtask sim --{flag} --seed {seed}{given} --trace");
     println!("  smallest cargo xtask sim --{flag} --seed {seed}{simpler} --trace");
     println!("  once fixed, add the seed to those that have failed once, in sim/seeds/");
 }
@@ -169,10 +183,14 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
 
 fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     let jobs = args.jobs();
+    if let Some(path) = &args.marks {
+        // A file that is of no use must not cost a whole run.
+        add_to_file(&mut Marks::default(), path)?;
+    }
     println!("sim: the first fresh seed is {}", args.start);
     let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
     if let Some((options, violation)) = batch.failed.first() {
-        report(options, violation);
+        report(options, &Simpler::default(), violation);
     }
     let (seeds, total) = (batch.seeds, &batch.total);
     println!(
@@ -192,17 +210,21 @@ fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
     let Some(path) = &args.marks else {
         return Ok(true);
     };
-    let failed = |why: &dyn std::fmt::Display| format!("--marks {}: {why}", path.display());
-    if path.exists() {
-        let earlier = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
-        marks
-            .add_printed(&earlier)
-            .map_err(|error| failed(&error))?;
-    }
-    std::fs::write(path, marks.to_string()).map_err(|error| failed(&error))?;
+    add_to_file(&mut marks, path)?;
     let count_min = args.marks_min.unwrap_or(1);
     let rare = marks.below(count_min);
     let (all, few) = (marks.count(), rare.count());
     print!("marks: {few} of {all} were reached by fewer than {count_min} histories so far\n{rare}");
     Ok(few == 0 || args.marks_min.is_none())
+}
+
+fn add_to_file(marks: &mut Marks, path: &Path) -> Result<(), String> {
+    let failed = |why: &dyn std::fmt::Display| format!("--marks {}: {why}", path.display());
+    if path.is_file() {
+        let earlier = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
+        marks
+            .add_printed(&earlier)
+            .map_err(|error| failed(&error))?;
+    }
+    std::fs::write(path, marks.to_string()).map_err(|error| failed(&error))
 }

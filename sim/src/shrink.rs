@@ -24,6 +24,16 @@ pub struct Simpler {
 }
 
 impl Simpler {
+    /// This, and then `more`.
+    #[must_use]
+    pub fn and(&self, more: Self) -> Self {
+        Self {
+            without: [self.without.clone(), more.without].concat(),
+            voters: more.voters.or(self.voters),
+            ticks: more.ticks.or(self.ticks),
+        }
+    }
+
     /// The mixture that is left of a seed's.
     pub fn of<M: Mixture>(&self, mixture: M) -> Result<M, String> {
         let mut mixture = mixture;

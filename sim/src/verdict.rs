@@ -36,6 +36,15 @@ pub trait Total: Copy + Default + Debug + PartialEq + Send {
 /// Lets panics be reported as violations, instead of being printed where they happen.
 pub fn keep_panics_quiet() {
     std::panic::set_hook(Box::new(|panic| {
+        if let Some(why) = panic
+            .payload_as_str()
+            .filter(|it| it.starts_with("failed printing"))
+        {
+            if !why.contains("Broken pipe") {
+                eprintln!("sim: {why}");
+            }
+            std::process::exit(2);
+        }
         let place = panic
             .location()
             .map(|place| format!(" ({}:{})", place.file(), place.line()));

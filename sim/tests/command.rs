@@ -55,6 +55,26 @@ fn an_unknown_kind_of_fault_is_a_mistake_that_names_those_there_are() {
 }
 
 #[test]
+fn what_would_do_nothing_or_never_end_is_refused_before_a_seed_runs() {
+    for line in [
+        "--seeds 2 --voters 2",
+        "--seeds 2 --trace",
+        "--seed 1 --marks-min 1",
+        "--seed 1 --start 3",
+        "--seed 1 --voters 0",
+        "--seeds 10000000000",
+        "--seeds 2 --marks no/such/folder",
+    ] {
+        let output = sim(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(
+            (output.status.code(), output.stdout.len()),
+            (Some(2), 0),
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn a_failure_is_shrunk_to_what_it_needs() {
     // No window at all is refused when a member starts: a failure at hand in every build.
     let mut options = Options::draw(5);

@@ -76,6 +76,13 @@ pub struct Call {
     pub answer: Answer,
 }
 
+impl std::fmt::Display for Call {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [began, ended] = [self.began_ns, self.ended_ns].map(|ns| ns as f64 / 1e6);
+        write!(f, "{:?} from {began:.3} to {ended:.3} ms", self.request)
+    }
+}
+
 impl Answer {
     pub const fn is_success(&self) -> bool {
         !matches!(self, Self::Refused(_) | Self::Unknown(_))
@@ -309,8 +316,12 @@ fn is_in_order(calls: &[Call], places: &BTreeMap<usize, i64>) -> Result<(), Viol
             revision >= floor.0 + i64::from(changes),
             "read-floor",
             || {
-                let before = floor.1.map(|before| &calls[before]);
-                format!("{call:?} is at revision {revision}, and {before:?} had ended")
+                let before = floor.1.map(|before| calls[before].to_string());
+                format!(
+                    "revision {revision} comes after {}: {call} follows {}",
+                    floor.0,
+                    before.unwrap_or_default()
+                )
             },
         )?;
     }
