@@ -70,10 +70,15 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
         machine.kill();
     }
     if file.ends_with(".wal") {
-        let [before, after] = [(); 2].map(|()| machine.disk.fork(tape.next_u64()));
-        damage.apply(&after, file, at);
-        let end = end_of_log(&after, &status);
-        if end.is_some() && end != end_of_log(&before, &status) {
+        let seeds = [(); 2].map(|()| tape.next_u64());
+        let is_unnoticed = |[before, after]: [SimDisk; 2]| {
+            damage.apply(&after, file, at);
+            let end = end_of_log(&after, &status);
+            end.is_some() && end != end_of_log(&before, &status)
+        };
+        let forks = || seeds.map(|seed| machine.disk.fork(seed));
+        // Power may be lost before the next start, and the proof of the last sync with it.
+        if is_unnoticed(forks()) || is_unnoticed(forks().map(only_synced)) {
             mark!("damage: not done, as it would pass for a torn end");
             return;
         }
@@ -81,6 +86,15 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
     machine.note(&format!("is damaged at byte {at} of {file}: {damage:?}"));
     damage.apply(&machine.disk, file, at);
     machine.harm.lock().is_damaged = true;
+}
+
+fn only_synced(disk: SimDisk) -> SimDisk {
+    for file in disk.files().iter().filter(|file| file.starts_with("wal/")) {
+        if let Some(bytes) = disk.durable(file) {
+            disk.overwrite(file, &bytes);
+        }
+    }
+    disk
 }
 
 /// The last entry that a start would find, and the one before the first; `None` if it would notice
