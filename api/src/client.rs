@@ -6,15 +6,21 @@
 //! Must not know: what is read or written.
 
 use crate::admin::v1::admin_client::AdminClient;
+use crate::etcdserverpb::auth_client::AuthClient;
 use crate::etcdserverpb::cluster_client::ClusterClient;
 use crate::etcdserverpb::kv_client::KvClient;
+use crate::etcdserverpb::lease_client::LeaseClient;
 use crate::etcdserverpb::maintenance_client::MaintenanceClient;
+use crate::etcdserverpb::watch_client::WatchClient;
 use crate::history::v1::history_client::HistoryClient;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::tls::{ClientTls, Material, reason};
+use crate::v3electionpb::election_client::ElectionClient;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use tonic::client::GrpcService;
+use tonic::codegen::{Body, Bytes, StdError};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -244,6 +250,9 @@ impl Target {
         }
         let endpoint = endpoint
             .connect_timeout(options.connect_timeout)
+            // Else a stream would never notice that its member is gone without a word.
+            .http2_keep_alive_interval(Duration::from_secs(10))
+            .keep_alive_timeout(Duration::from_secs(5))
             .timeout(options.request_timeout)
             .tcp_nodelay(true);
         Ok(Self {
@@ -278,21 +287,28 @@ impl Target {
     }
 }
 
-/// A KV stub that accepts answers of any size etcd's clients accept.
-pub fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+/// Declares functions that make stubs which accept answers of any size etcd's clients accept.
+macro_rules! stubs {
+    ($($name:ident: $stub:ident,)*) => {$(
+        pub fn $name<T>(channel: T) -> $stub<T>
+        where
+            T: GrpcService<tonic::body::Body>,
+            T::ResponseBody: Body<Data = Bytes, Error: Into<StdError> + Send> + Send + 'static,
+        {
+            $stub::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+        }
+    )*};
 }
 
-pub fn cluster(channel: Channel) -> ClusterClient<Channel> {
-    ClusterClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-}
-
-pub fn maintenance(channel: Channel) -> MaintenanceClient<Channel> {
-    MaintenanceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-}
-
-pub fn history(channel: Channel) -> HistoryClient<Channel> {
-    HistoryClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+stubs! {
+    kv: KvClient,
+    watch: WatchClient,
+    lease: LeaseClient,
+    auth: AuthClient,
+    election: ElectionClient,
+    cluster: ClusterClient,
+    maintenance: MaintenanceClient,
+    history: HistoryClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {

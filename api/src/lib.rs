@@ -31,6 +31,16 @@ pub mod etcdserverpb {
     include!("gen/etcdserverpb.rs");
 }
 
+/// etcd's Lock service.
+pub mod v3lockpb {
+    include!("gen/v3lockpb.rs");
+}
+
+/// etcd's Election service.
+pub mod v3electionpb {
+    include!("gen/v3electionpb.rs");
+}
+
 /// Quorate's admin service: identity, membership, and changes of both.
 pub mod admin {
     /// Version 1 of it, `quorate.admin.v1`.

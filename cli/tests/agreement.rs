@@ -412,7 +412,6 @@ const MISTAKES: &[Mistake] = &[
     ("GET", "/key?prefix=b&after=a", "", 400, "last key"),
     ("GET", "/keys/a", "", 404, "/key/NAME"),
     ("GET", "/", "", 404, "/key/NAME"),
-    ("POST", "/v3/kv/range", "{}", 501, "gRPC"),
     ("POST", "/status", "", 405, "GET"),
     ("DELETE", "/health", "", 405, "GET"),
 ];

@@ -31,7 +31,7 @@ impl Caller {
 
 codec! {
     struct Caller { identity, address }
-    enum Identity { 0 = Anonymous, 1 = Certificate(name), 2 = Node }
+    enum Identity { 0 = Anonymous, 1 = Certificate(name), 2 = Node, 3 = User(name) }
 }
 
 /// As whom somebody asks.
@@ -41,16 +41,20 @@ pub enum Identity {
     Anonymous,
     /// The common name of a verified certificate.
     Certificate(Arc<str>),
-    /// This member itself.
+    /// This member itself, which may do everything.
     Node,
+    /// The user of a token.
+    User(Arc<str>),
 }
 
 /// `alice (10.1.2.3)`, `10.1.2.3`, `node`; nothing for nobody.
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.identity, self.address) {
-            (Identity::Certificate(name), Some(address)) => write!(f, "{name} ({address})"),
-            (Identity::Certificate(name), None) => f.write_str(name),
+            (Identity::Certificate(name) | Identity::User(name), Some(address)) => {
+                write!(f, "{name} ({address})")
+            }
+            (Identity::Certificate(name) | Identity::User(name), None) => f.write_str(name),
             (Identity::Anonymous, Some(address)) => write!(f, "{address}"),
             (Identity::Anonymous, None) => Ok(()),
             (Identity::Node, _) => f.write_str("node"),

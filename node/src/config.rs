@@ -152,6 +152,14 @@ pub struct NodeConfig {
     pub max_request_bytes: usize,
     /// Most operations in one branch of a transaction.
     pub max_txn_ops: usize,
+    /// How often a quiet watcher that asks for it is told the revision, ms.
+    pub watch_progress_ms: u64,
+    /// Whether etcd's API is served as JSON under `/v3/`.
+    pub gateway: bool,
+    /// Cost of hashing a password: each step doubles it.
+    pub bcrypt_cost: u32,
+    /// How long a token lasts without being used, ms.
+    pub token_ttl_ms: u64,
     /// Most concurrent HTTP/2 streams of one connection.
     pub max_concurrent_streams: u32,
     /// Whether the history says by whom each revision was made that this member has taken in.
@@ -186,6 +194,10 @@ impl NodeConfig {
             settings_file: None,
             max_request_bytes: 1_572_864,
             max_txn_ops: 128,
+            watch_progress_ms: 600_000,
+            gateway: true,
+            bcrypt_cost: 10,
+            token_ttl_ms: 300_000,
             max_concurrent_streams: u32::MAX,
             history_authors: true,
             max_learners: 1,

@@ -141,6 +141,7 @@ impl Node {
             service::Config::of(&config),
             member.handle(),
             Arc::clone(&clock),
+            Box::new(SystemRng::open().map_err(RunError::Random)?),
             metrics,
             Arc::new(settings),
         );

@@ -119,6 +119,15 @@ families! {
             "Writes of keys seen by this member.";
         pub delete_ops: counter "etcd_mvcc_delete_total"
             "Deletions of intervals seen by this member.";
+        pub leases_renewed: counter "etcd_debugging_lease_renewed_total"
+            "Keep-alives that this member has answered.";
+        pub watch_streams: gauge "etcd_debugging_mvcc_watch_stream_total" "Open watch streams.";
+        pub watchers: gauge "etcd_debugging_mvcc_watcher_total" "Watchers on all streams.";
+        pub slow_watchers: gauge "etcd_debugging_mvcc_slow_watcher_total"
+            "Watchers that read from the history to catch up.";
+        pub pending_events: gauge "etcd_debugging_mvcc_pending_events_total"
+            "Events that wait to be sent.";
+        pub events: counter "etcd_debugging_mvcc_events_total" "Events sent to watchers.";
         pub txn_ops: counter "etcd_mvcc_txn_total"
             "Transactions with more than one operation seen by this member.";
         pub connections: gauge "quorate_server_connections"

@@ -1,9 +1,13 @@
 //! A whole node that is the only member of its cluster, with the system's clock and ports.
 
+use quorate_api::{client, etcdserverpb as pb};
 use quorate_node::client::{Bootstrap, Caller, Terms};
 use quorate_node::config::HotSettings;
 use quorate_node::{Node, NodeConfig};
+use std::io::Write;
+use std::time::Duration;
 use tempfile::TempDir;
+use tonic::transport::{Channel, Endpoint};
 
 /// Starts it with these settings, and with the file `settings` beside its data if there is one.
 pub async fn start(data: &TempDir, hot: HotSettings) -> Node {
@@ -33,4 +37,112 @@ pub async fn start_as(config: NodeConfig) -> Node {
     let joined = client.call(Terms::default()).bootstrap(bootstrap).await;
     joined.expect("the directory is empty");
     node
+}
+
+/// A node and a connection to it.
+pub struct Lone {
+    pub node: Node,
+    pub channel: Channel,
+    pub data: TempDir,
+}
+
+impl Lone {
+    pub async fn new() -> Self {
+        Self::within(TempDir::new().expect("room for a directory")).await
+    }
+
+    async fn within(data: TempDir) -> Self {
+        let config = NodeConfig::managed("lone", data.path().join("data"));
+        let node = start_as(NodeConfig {
+            bcrypt_cost: 4,
+            ..config
+        })
+        .await;
+        let client = node.client(Caller::NODE);
+        client
+            .call(Terms::default())
+            .member_list(true)
+            .await
+            .expect("it elects itself");
+        let endpoint = Endpoint::from_shared(format!("http://{}", node.client_addrs()[0]));
+        let channel = endpoint
+            .expect("an address")
+            .connect()
+            .await
+            .expect("the node listens");
+        Self {
+            node,
+            channel,
+            data,
+        }
+    }
+
+    pub async fn restarted(self) -> Self {
+        self.node.stop().await;
+        Self::within(self.data).await
+    }
+
+    /// Returns the revision.
+    pub async fn put(&self, key: &str, value_bytes: usize, lease: i64) -> i64 {
+        let (key, value) = (key.to_owned().into(), vec![b'x'; value_bytes].into());
+        let request = pb::PutRequest {
+            key,
+            value,
+            lease,
+            ..Default::default()
+        };
+        let answer = client::kv(self.channel.clone())
+            .put(request)
+            .await
+            .expect("a put");
+        answer.into_inner().header.unwrap_or_default().revision
+    }
+
+    pub fn metric(&self, name: &str) -> u64 {
+        let all = self.http("GET /metrics HTTP/1.0", "");
+        let value = all
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.expect("such a metric")
+    }
+
+    /// The whole answer to a request of HTTP/1.0.
+    pub fn http(&self, head: &str, body: &str) -> String {
+        std::io::read_to_string(self.send(head, body)).expect("an answer")
+    }
+
+    pub fn send(&self, head: &str, body: &str) -> std::net::TcpStream {
+        let mut socket =
+            std::net::TcpStream::connect(self.node.client_addrs()[0]).expect("the node listens");
+        socket
+            .set_read_timeout(Some(PATIENCE))
+            .expect("an open socket");
+        write!(
+            socket,
+            "{head}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .expect("an open socket");
+        socket
+    }
+}
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The next message of a stream.
+pub async fn next<T>(stream: &mut tonic::Streaming<T>) -> T {
+    let message = tokio::time::timeout(PATIENCE, stream.message()).await;
+    message
+        .expect("a message in time")
+        .expect("no error")
+        .expect("an open stream")
+}
+
+pub async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(10)).await; // poll interval
+        }
+    };
+    tokio::time::timeout(PATIENCE, waiting).await.expect(what);
 }

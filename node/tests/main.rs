@@ -1,12 +1,15 @@
 //! Tests of the node through its public door, in one binary.
 
+mod auth;
 mod auto_compaction;
 mod kv_large_delete;
 mod kv_model;
 mod kv_property;
 mod kv_readers;
 mod kv_scripts;
+mod leases;
 mod lone;
 mod provenance;
 mod quota;
 mod tls;
+mod watches;

@@ -74,3 +74,21 @@ async fn a_full_store_is_written_again_after_a_compaction() {
     waited.expect("nearly nothing is in use");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_deleted_interval_is_not_in_use_after_a_compaction_at_its_revision() {
+    let lone = crate::lone::Lone::new().await;
+    let revision = lone.put("a", 1 << 20, 0).await + 1;
+    crate::watches::delete_all(&lone).await;
+    let compact = pb::CompactionRequest {
+        revision,
+        physical: true,
+    };
+    client::kv(lone.channel.clone())
+        .compact(compact)
+        .await
+        .unwrap();
+    let in_use = "etcd_mvcc_db_total_size_in_use_in_bytes";
+    assert!(lone.metric(in_use) < 10_000);
+    assert!(lone.restarted().await.metric(in_use) < 10_000);
+}

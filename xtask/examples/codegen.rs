@@ -14,10 +14,12 @@ use std::fs;
 use std::path::Path;
 
 /// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
-const PROTOS: [&str; 5] = [
+const PROTOS: [&str; 7] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
+    "v3lockpb/v3lock.proto",
+    "v3electionpb/v3election.proto",
     "quorate/admin/v1/admin.proto",
     "quorate/history/v1/history.proto",
 ];

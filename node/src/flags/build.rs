@@ -213,6 +213,19 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     }
     config.max_request_bytes = request.unsigned_abs() as usize;
     config.max_txn_ops = positive(raw, "max-txn-ops")? as usize;
+    let cost = raw.number("bcrypt-cost")?;
+    config.bcrypt_cost = u32::try_from(cost)
+        .ok()
+        .filter(|cost| (4..=31).contains(cost))
+        .ok_or_else(|| {
+            UsageError::invalid(format!("--bcrypt-cost={cost} is not between 4 and 31"))
+        })?;
+    config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
+    config.gateway = raw.bool("enable-grpc-gateway")?;
+    // As in etcd, 0 means the default, and anything else at least 100 ms.
+    if let ms @ 1.. = super::compaction::duration_ms(raw, "watch-progress-notify-interval")? {
+        config.watch_progress_ms = ms.max(100);
+    }
     let learners = positive(raw, "max-learners")?;
     if learners > LEARNERS_MAX {
         return Err(UsageError::invalid(format!(

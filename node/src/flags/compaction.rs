@@ -136,6 +136,16 @@ fn number(digits: &str) -> u128 {
 }
 
 /// Rounded up, so that only 0 becomes 0.
+pub(super) fn duration_ms(raw: &Raw, flag: &str) -> Result<u64, UsageError> {
+    let text = raw.text(flag);
+    duration_ns(text).map(to_ms).ok_or_else(|| {
+        UsageError::invalid(format!(
+            "--{flag}={} is not a duration such as 5s or 10m",
+            shown(text)
+        ))
+    })
+}
+
 fn to_ms(ns: u128) -> u64 {
     u64::try_from(ns.div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -9,7 +9,7 @@ use super::error::Fatal;
 use super::index::Version;
 use super::provenance::Made;
 use super::range::{self, Found};
-use super::state::{Shared, State};
+use super::state::{CHUNK_ENTRIES, Shared, State};
 use super::types::{DeleteRange, DeleteRangeResult, Interval, LeaseId, Put};
 use super::walk::{Direction, View, Walk};
 use crate::env::locks::RwLockWriteGuard;
@@ -98,7 +98,14 @@ impl<'a> Change<'a> {
         let (main, sub) = self.next_revision();
         let (log, digest, made) = (&mut *self.log, &mut *self.digest, self.made.to_bits());
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
-        let before = state.index.upsert(&put.key, |before| {
+        let State {
+            index,
+            journal,
+            leases,
+            ..
+        } = &mut **state;
+        leases.attach(&put.key, lease);
+        let before = index.upsert(&put.key, |before| {
             let (create, version) = match before {
                 Some(before) if !before.is_deletion() => (before.create, before.version + 1),
                 Some(_) | None => (main, 1),
@@ -113,12 +120,14 @@ impl<'a> Change<'a> {
                 made,
             };
             digest.add(&record);
+            let location = log.append(&record);
+            journal.push(main, sub, location);
             Version {
                 main,
                 create,
                 version,
                 sub,
-                location: log.append(&record),
+                location,
             }
         });
         Ok(before.filter(|version| !version.is_deletion()))
@@ -146,6 +155,22 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Deletes keys that exist, and lets readers in between.
+    pub(super) fn delete_keys(&mut self, keys: Vec<Bytes>) {
+        for key in keys {
+            self.end_all(&Interval::Key(key), 1);
+            if (self.sub as usize).is_multiple_of(CHUNK_ENTRIES) {
+                self.release();
+            }
+        }
+    }
+
+    /// Has a lease end for readers at the moment at which this change is published.
+    pub(super) fn end_lease(&mut self, id: LeaseId) {
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        state.leases.set(id, None);
+    }
+
     /// Ends the keys that exist in an interval.
     fn end_all(&mut self, interval: &Interval, keys: u64) {
         let (main, sub) = self.next_revision();
@@ -164,6 +189,8 @@ impl<'a> Change<'a> {
         self.digest.add(&record);
         let location = self.log.append(&record);
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        state.journal.push(main, sub, location);
+        state.leases.detach(interval);
         match interval {
             Interval::Key(key) => {
                 let deletion = Version::deletion(main, sub, location);

@@ -3,7 +3,9 @@
 //! First byte: format version. Then eight bytes for the time, which the leader fills in; who waits,
 //! the operation, and who asked, as the table at the end of this file says.
 
+use super::auth::{AuthOp, Credentials, Login};
 use super::error::Error;
+use super::leases::LeaseOp;
 use super::membership::{ClusterInfo, Member};
 use super::types::{
     Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, LeaseId, Put,
@@ -40,6 +42,8 @@ pub struct Command {
     pub stamp_ms: u64,
     pub request: RequestId,
     pub caller: Caller,
+    /// Written last, and only if there are any.
+    pub credentials: Option<Credentials>,
     pub op: Op,
 }
 
@@ -61,6 +65,9 @@ pub enum Op {
     Member(MemberOp),
     /// Announce the version that every member runs at least, as `major.minor`.
     ClusterVersion(String),
+    Lease(LeaseOp),
+    Auth(AuthOp),
+    Login(Login),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,12 +119,20 @@ pub enum OpKind {
     Txn,
     Compact,
     Member,
+    LeaseGrant,
+    LeaseRevoke,
 }
 
 impl Op {
     pub const fn kind(&self) -> OpKind {
         match self {
-            Self::Noop | Self::ClusterVersion(_) => OpKind::Internal,
+            Self::Lease(LeaseOp::Grant { .. }) => OpKind::LeaseGrant,
+            Self::Lease(LeaseOp::Revoke(_)) => OpKind::LeaseRevoke,
+            Self::Noop
+            | Self::ClusterVersion(_)
+            | Self::Lease(_)
+            | Self::Auth(_)
+            | Self::Login(_) => OpKind::Internal,
             Self::Put(_) => OpKind::Put,
             Self::DeleteRange(_) => OpKind::DeleteRange,
             Self::Txn(_) => OpKind::Txn,
@@ -137,8 +152,14 @@ pub struct Applied {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// To `Noop` and `ClusterVersion`.
     Done,
+    /// By the entry of this index.
+    LoggedIn(u64),
+    /// To a grant or a renewal.
+    Lease {
+        id: LeaseId,
+        ttl: u64,
+    },
     Put(PutResult),
     DeleteRange(DeleteRangeResult),
     Txn(TxnResult),
@@ -155,6 +176,7 @@ impl Command {
             stamp_ms: 0,
             request,
             caller: Caller::NODE,
+            credentials: None,
             op,
         }
     }
@@ -165,6 +187,7 @@ impl Command {
             stamp_ms,
             request,
             caller,
+            credentials,
             op,
         } = self;
         out.push(FORMAT);
@@ -172,6 +195,9 @@ impl Command {
         request.write(&mut out);
         op.write(&mut out);
         caller.write(&mut out);
+        if let Some(credentials) = credentials {
+            credentials.write(&mut out);
+        }
         out.into()
     }
 
@@ -183,7 +209,10 @@ impl Command {
             stamp_ms: u64::from_le_bytes(from.read()?),
             request: from.read()?,
             op: from.read()?,
-            caller: from.read_all()?,
+            caller: from.read()?,
+            credentials: (!from.rest().is_empty())
+                .then(|| from.read_all())
+                .transpose()?,
         })
     }
 }
@@ -208,6 +237,9 @@ codec! {
         4 = Compact(compact),
         5 = Member(op),
         6 = ClusterVersion(version),
+        7 = Lease(op),
+        8 = Auth(op),
+        9 = Login(login),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

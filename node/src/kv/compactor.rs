@@ -35,6 +35,8 @@ pub struct Compactor {
     log: revision_log::Compactor,
     /// The revision of the pass and where it goes on; none between passes.
     pass: Option<(i64, Vec<u8>)>,
+    /// Found by this pass so far.
+    spared_bytes: u64,
     progress: Progress,
 }
 
@@ -44,6 +46,7 @@ impl Compactor {
             shared,
             log,
             pass: None,
+            spared_bytes: 0,
             progress: Progress::default(),
         }
     }
@@ -91,11 +94,9 @@ impl Compactor {
         };
         let mut relocate = |moved: &Moved<'_>| {
             let Revision { main, sub } = moved.mod_rev;
-            shared
-                .state
-                .write()
-                .index
-                .relocate(moved.key, main.cast_signed(), sub, moved.to)
+            let (mut state, main) = (shared.state.write(), main.cast_signed());
+            state.journal.relocate(main, sub, moved.to);
+            state.index.relocate(moved.key, main, sub, moved.to)
         };
         let mut index = KeyIndex {
             compacted: pruned,
@@ -128,6 +129,8 @@ impl Compactor {
                 self.progress.finished = true;
                 let mut state = self.shared.state.write();
                 state.pruned = target;
+                state.spared_bytes = std::mem::take(&mut self.spared_bytes);
+                state.journal.forget_before(target);
                 let deletions = state.index.prune_deletions(target);
                 drop(state);
                 deletions.for_each(|location| self.shared.log.note_dead(location));
@@ -150,7 +153,7 @@ impl Compactor {
     }
 
     /// Keys with something to remove, and where to look further.
-    fn find(&self, target: i64, from: &[u8]) -> (Vec<Box<[u8]>>, Option<Vec<u8>>) {
+    fn find(&mut self, target: i64, from: &[u8]) -> (Vec<Box<[u8]>>, Option<Vec<u8>>) {
         let mut keys: Vec<Box<[u8]>> = Vec::new();
         let mut next = None;
         let mut left = SCAN_ENTRIES;
@@ -161,6 +164,7 @@ impl Compactor {
                 return ControlFlow::Break(());
             }
             left -= 1;
+            self.spared_bytes += entry.spared_bytes(target);
             if entry.is_prunable(target) {
                 keys.push(entry.key().into());
             }

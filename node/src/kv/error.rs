@@ -2,6 +2,7 @@
 //!
 //! The texts for clients live in one table, `service/errors.rs`; here is what happened.
 
+use super::auth::AuthError;
 use super::types::Revision;
 use crate::codec::DecodeError;
 use crate::storage::revision_log;
@@ -41,6 +42,10 @@ pub enum Error {
     FutureRevision { current: Revision },
     #[error("requested lease not found")]
     LeaseNotFound,
+    #[error("lease already exists")]
+    LeaseExists,
+    #[error("auth: {0:?}")]
+    Auth(AuthError),
     #[error("database space exceeded")]
     NoSpace,
     #[error("member ID already exist")]
@@ -69,6 +74,12 @@ impl Error {
     }
 }
 
+impl From<AuthError> for Error {
+    fn from(error: AuthError) -> Self {
+        Self::Auth(error)
+    }
+}
+
 impl From<revision_log::Error> for Error {
     fn from(error: revision_log::Error) -> Self {
         Self::Unreadable(error.to_string())
@@ -86,6 +97,8 @@ pub enum Fatal {
     UnreadableMembers(DecodeError),
     #[error("the authors of the history cannot be read ({0}): install the version that wrote them")]
     UnreadableAuthors(DecodeError),
+    #[error("a lease, user or role cannot be read ({0}): install the version that wrote it")]
+    UnreadableRow(DecodeError),
     #[error(transparent)]
     Log(#[from] revision_log::Error),
 }

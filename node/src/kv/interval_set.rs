@@ -34,9 +34,23 @@ impl IntervalSet {
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.end_around(key).is_some()
+    }
+
+    /// The end of the interval that contains `key`, if one does.
+    pub(super) fn end_around(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         let upto = (Bound::Unbounded, Bound::Included(key));
-        let last = self.merged.range::<[u8], _>(upto).next_back();
-        last.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| key < end.as_ref()))
+        let (_, end) = self.merged.range::<[u8], _>(upto).next_back()?;
+        end.as_ref()
+            .is_none_or(|end| key < end.as_ref())
+            .then_some(end)
+    }
+
+    /// Whether it contains every key of `interval`; of an empty one, its start.
+    pub(super) fn covers(&self, interval: &Interval) -> bool {
+        // No key is smaller than a zero byte.
+        let end = self.end_around(interval.start().as_ref().max(&[0]));
+        end.is_some_and(|end| end.as_ref().is_none_or(|end| !interval.contains(end)))
     }
 
     fn insert(&mut self, mut start: Bytes, mut end: Option<Bytes>) {

@@ -5,18 +5,23 @@
 //! inside the command.
 //!
 //! Reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`, `range`,
-//! `reader`, `weigh`, `provenance`, `history`.
+//! `reader`, `weigh`, `provenance`, `history`, `journal`, `events`, `leases`, `auth`, `access`.
 
+mod access;
+pub mod auth;
 mod change;
 pub mod command;
 mod compactor;
 mod counts;
 mod digest;
 pub mod error;
+mod events;
 mod hash;
 mod history;
 mod index;
 mod interval_set;
+mod journal;
+mod leases;
 pub mod membership;
 mod peer_commands;
 mod provenance;
@@ -37,11 +42,14 @@ mod weigh;
 mod tests;
 
 pub use crate::caller::{Caller, Identity};
+pub use access::Access;
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};
 pub use compactor::{Compactor, Progress, Pruned};
 pub use error::{Error, Fatal};
+pub use events::{Cursor, Event, Write};
 pub use hash::HashKv;
 pub use history::{CHANGES_MAX, KeyChange};
+pub use leases::{Lease, LeaseOp};
 pub use membership::{ClusterInfo, Member, Members};
 pub use peer_commands::{Inadmissible, admit};
 pub use reader::Reader;

@@ -4,6 +4,7 @@
 //! Must not know: who sends, how it travels.
 
 use super::command::{Command, MemberOp, Op};
+use super::leases::LeaseOp;
 use super::quota::cost;
 use crate::codec::DecodeError;
 use bytes::Bytes;
@@ -20,6 +21,8 @@ pub enum Inadmissible {
     /// A change of the membership travels as a call, which the leader checks.
     #[error("it changes the membership, which only the leader may propose")]
     Membership,
+    #[error("it says what remains of leases, which only the leader knows")]
+    Checkpoint,
     /// A member publishes its own name and addresses only.
     #[error("it publishes the name of member {0:x}")]
     Impostor(u64),
@@ -34,7 +37,11 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     }
     let op = Command::decode(&Bytes::from_owner(Arc::clone(command)))?.op;
     match &op {
+        Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
         Op::Noop
+        | Op::Lease(_)
+        | Op::Auth(_)
+        | Op::Login(_)
         | Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

@@ -2,18 +2,28 @@
 
 use super::command::Op;
 use super::error::Error;
+use super::leases::LeaseOp;
 use super::types::{Put, Txn, TxnOp};
 use crate::storage::revision_log::Sizes;
 
 /// Charged for every put beside its key and value, in bytes.
 const PUT_OVERHEAD_BYTES: u64 = 256;
+pub const LEASE_BYTES: u64 = 64;
 
 /// What `op` may add to the store, in bytes; 0 for what is always allowed, however full it is.
 pub fn cost(op: &Op) -> u64 {
     match op {
         Op::Put(put) => put_cost(put),
         Op::Txn(txn) => txn_cost(txn),
-        Op::Noop | Op::DeleteRange(_) | Op::Compact(_) | Op::Member(_) | Op::ClusterVersion(_) => 0,
+        Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES,
+        Op::Noop
+        | Op::Lease(_)
+        | Op::Auth(_)
+        | Op::Login(_)
+        | Op::DeleteRange(_)
+        | Op::Compact(_)
+        | Op::Member(_)
+        | Op::ClusterVersion(_) => 0,
     }
 }
 

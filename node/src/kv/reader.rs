@@ -3,18 +3,21 @@
 //! A read is at one revision from beginning to end. It looks into the index in bounded chunks
 //! under the lock and reads values outside of it; pins keep what it needs in index and log.
 
+use super::auth::Auth;
 use super::error::Error;
 use super::hash::{self, HashKv};
+use super::leases::Lease;
 use super::membership::Members;
 use super::range;
 use super::scans;
 use super::state::Shared;
 use super::txn::{self, Check};
 use super::types::{
-    Interval, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
+    Interval, LeaseId, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
 };
 use super::walk::View;
 use crate::storage::revision_log::Sizes;
+use bytes::Bytes;
 use std::sync::Arc;
 
 /// A handle on the state machine for reading. Cheap to clone.
@@ -47,7 +50,15 @@ impl Reader {
     }
 
     pub fn sizes(&self) -> Sizes {
-        self.shared.log.sizes()
+        // Counted, they would keep a full store from making the revision that frees them.
+        let (sizes, spared_bytes) = (
+            self.shared.log.sizes(),
+            self.shared.state.read().spared_bytes,
+        );
+        Sizes {
+            in_use: sizes.in_use.saturating_sub(spared_bytes),
+            ..sizes
+        }
     }
 
     /// What is wrong with the stored history, once a read has found damage. The damage is never
@@ -58,6 +69,22 @@ impl Reader {
 
     pub fn members(&self) -> Arc<Members> {
         self.shared.members.load_full()
+    }
+
+    pub fn auth(&self) -> Arc<Auth> {
+        self.shared.auth.load_full()
+    }
+
+    pub fn lease(&self, id: LeaseId) -> Option<Lease> {
+        self.shared.state.read().leases.get(id)
+    }
+
+    pub fn leases(&self) -> Vec<(LeaseId, Lease)> {
+        self.shared.state.read().leases.all()
+    }
+
+    pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
+        self.shared.state.read().leases.keys(id).cloned().collect()
     }
 
     /// Executes a range, checked by [`super::validate::range`] before.

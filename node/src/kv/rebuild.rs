@@ -4,18 +4,23 @@
 //! would miss the cache some twenty times. So records are collected, sorted by key and inserted
 //! along the tree, a batch at a time.
 
+use super::auth::{Auth, Row};
 use super::error::Fatal;
 use super::index::{Index, Version};
+use super::journal::Journal;
+use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, Made, Timeline};
 use super::state::State;
-use super::store::MEMBERS_ROW;
+use super::types::{Interval, LeaseId};
+use crate::codec::{Codec, DecodeError, Reader};
 use crate::storage::revision_log::{MetaKind, Recovered, Revision};
 use bytes::Bytes;
 use std::ops::Range;
 
 /// The revision of a store in which nothing was written.
 pub(super) const FIRST_REVISION: i64 = 1;
+pub(super) const MEMBERS_ROW: &[u8] = b"members";
 const NEVER_COMPACTED: i64 = -1;
 
 /// Records sorted at a time: some twenty megabytes for as long as the start takes.
@@ -23,6 +28,11 @@ const BATCH_RECORDS: usize = 1 << 18;
 
 pub(super) struct Rebuild {
     index: Index,
+    journal: Journal,
+    leases: Leases,
+    auth: Auth,
+    /// Why a row could not be read.
+    unreadable: Option<DecodeError>,
     batch: Batch,
     revision: i64,
     compacted: i64,
@@ -36,6 +46,10 @@ impl Default for Rebuild {
     fn default() -> Self {
         Self {
             index: Index::default(),
+            journal: Journal::default(),
+            leases: Leases::default(),
+            auth: Auth::default(),
+            unreadable: None,
             batch: Batch::default(),
             revision: FIRST_REVISION,
             compacted: NEVER_COMPACTED,
@@ -57,8 +71,10 @@ impl Rebuild {
                 version,
                 location,
                 made,
+                lease,
                 ..
             } => {
+                self.leases.attach(key, LeaseId(lease));
                 let Revision { main, sub } = mod_rev;
                 self.made(main.cast_signed(), made);
                 let (main, create) = (main.cast_signed(), create.cast_signed());
@@ -82,6 +98,7 @@ impl Rebuild {
             } => {
                 let Revision { main, sub } = mod_rev;
                 self.made(main.cast_signed(), made);
+                self.leases.attach(key, LeaseId(0));
                 self.add(key, Version::deletion(main.cast_signed(), sub, location));
             }
             Recovered::DeleteRange {
@@ -94,6 +111,8 @@ impl Rebuild {
                 let main = main.cast_signed();
                 self.made(main, made);
                 self.revision = self.revision.max(main);
+                self.journal.push(main, sub, location);
+                self.leases.detach(&Interval::of_record(start, end));
                 // It ends what came before it, and nothing else.
                 self.batch.insert_into(&mut self.index);
                 let end = Some(end).filter(|end| !end.is_empty());
@@ -103,22 +122,33 @@ impl Rebuild {
                 self.made_ms = self.made_ms.max(Made::from_bits(made).unix_ms);
                 self.compacted = self.compacted.max(revision.cast_signed());
             }
-            Recovered::Meta {
-                kind: MetaKind::Membership,
-                key: MEMBERS_ROW,
-                bytes,
-            } => {
-                self.members = Some(Bytes::copy_from_slice(bytes));
+            Recovered::Meta { kind, key, bytes } => {
+                if let Err(error) = self.row(kind, key, bytes) {
+                    self.unreadable = Some(error);
+                }
+            }
+        }
+    }
+
+    fn row(&mut self, kind: MetaKind, key: &[u8], bytes: &[u8]) -> Result<(), DecodeError> {
+        match (kind, key) {
+            (MetaKind::Membership, MEMBERS_ROW) => {
+                self.members = Some(Bytes::copy_from_slice(bytes))
             }
             // Each was written once, in the order of their numbers.
-            Recovered::Meta {
-                kind: MetaKind::Author,
-                bytes,
-                ..
-            } => self.authors.push(Bytes::copy_from_slice(bytes)),
+            (MetaKind::Author, _) => self.authors.push(Bytes::copy_from_slice(bytes)),
+            (MetaKind::Lease, _) => self
+                .leases
+                .set(decode_row(key)?, decode_unless_gone(bytes)?),
+            (MetaKind::Auth, _) => match decode_row(key)? {
+                Row::Status => self.auth.status = decode_row(bytes)?,
+                Row::User(name) => _ = self.auth.set_user(&name, decode_unless_gone(bytes)?),
+                Row::Role(name) => _ = self.auth.set_role(&name, decode_unless_gone(bytes)?),
+            },
             // Tables of later versions: kept in the log, not understood here.
-            Recovered::Meta { .. } => {}
+            _ => {}
         }
+        Ok(())
     }
 
     fn made(&mut self, revision: i64, made: u64) {
@@ -129,6 +159,8 @@ impl Rebuild {
 
     fn add(&mut self, key: &[u8], version: Version) {
         self.revision = self.revision.max(version.main);
+        self.journal
+            .push(version.main, version.sub, version.location);
         self.batch.push(key, version);
         if self.batch.records.len() == BATCH_RECORDS {
             self.batch.insert_into(&mut self.index);
@@ -137,8 +169,11 @@ impl Rebuild {
 
     /// What readers and the writer begin with. Versions that a compaction forgot are still in the
     /// index; they are invisible, and to be pruned.
-    pub(super) fn finish(mut self) -> Result<(State, Members, Authors), Fatal> {
+    pub(super) fn finish(mut self) -> Result<(State, Members, Authors, Auth), Fatal> {
         self.batch.insert_into(&mut self.index);
+        if let Some(error) = self.unreadable {
+            return Err(Fatal::UnreadableRow(error));
+        }
         let members = match &self.members {
             Some(bytes) => Members::decode(bytes).map_err(Fatal::UnreadableMembers)?,
             None => Members::default(),
@@ -152,15 +187,26 @@ impl Rebuild {
         }
         let state = State {
             index: self.index,
+            journal: self.journal,
+            leases: self.leases,
             revision,
             made_ms: self.made_ms,
             timeline: self.timeline,
             compacted: self.compacted,
             pruned: NEVER_COMPACTED,
+            spared_bytes: 0,
             writing: false,
         };
-        Ok((state, members, authors))
+        Ok((state, members, authors, self.auth))
     }
+}
+
+fn decode_row<T: Codec>(bytes: &[u8]) -> Result<T, DecodeError> {
+    Reader::new(bytes, bytes.len()).read_all()
+}
+
+fn decode_unless_gone<T: Codec>(bytes: &[u8]) -> Result<Option<T>, DecodeError> {
+    (!bytes.is_empty()).then(|| decode_row(bytes)).transpose()
 }
 
 /// Records to be inserted together. Their keys lie one behind the other in one buffer.

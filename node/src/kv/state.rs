@@ -6,15 +6,19 @@
 //! the middle of a command (`writing`), the tree holds newer ones, and counts of the tree are not
 //! those of `revision`.
 
+use super::auth::{Auth, Sessions};
 use super::counts::Counts;
 use super::error::Error;
 use super::index::Index;
+use super::journal::Journal;
+use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, Timeline};
 use crate::env::locks::{Mutex, RwLock};
 use crate::storage::revision_log::LogReader;
 use arc_swap::ArcSwap;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Entries looked at in one hold of the lock: some ten microseconds.
 pub(super) const CHUNK_ENTRIES: usize = 256;
@@ -22,6 +26,8 @@ pub(super) const CHUNK_ENTRIES: usize = 256;
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) index: Index,
+    pub(super) journal: Journal,
+    pub(super) leases: Leases,
     /// The newest revision that readers may see.
     pub(super) revision: i64,
     /// When the last change was made; see `provenance`.
@@ -31,6 +37,8 @@ pub(super) struct State {
     pub(super) compacted: i64,
     /// The index is pruned up to here; below `compacted` while work is left.
     pub(super) pruned: i64,
+    /// Of values that nobody can read, and that go with the next compaction.
+    pub(super) spared_bytes: u64,
     /// The index holds changes of a command that is not finished.
     pub(super) writing: bool,
 }
@@ -39,6 +47,8 @@ pub(super) struct Shared {
     pub(super) state: RwLock<State>,
     pub(super) log: LogReader,
     pub(super) members: ArcSwap<Members>,
+    pub(super) auth: ArcSwap<Auth>,
+    pub(super) sessions: Mutex<Sessions>,
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
     /// How many long reads run at a revision: pruning must leave them what they see.
@@ -55,6 +65,8 @@ impl State {
     pub(super) fn without_keys(&self) -> Self {
         Self {
             index: Index::default(),
+            journal: Journal::default(),
+            leases: Leases::default(),
             timeline: Timeline::default(),
             ..*self
         }
@@ -67,12 +79,20 @@ impl State {
 }
 
 impl Shared {
-    pub(super) fn new(state: State, log: LogReader, members: Members, authors: Authors) -> Self {
+    pub(super) fn new(
+        state: State,
+        log: LogReader,
+        members: Members,
+        authors: Authors,
+        auth: Arc<Auth>,
+    ) -> Self {
         Self {
             state: RwLock::new(state),
             log,
             members: ArcSwap::from_pointee(members),
             authors: RwLock::new(authors),
+            auth: ArcSwap::new(auth),
+            sessions: Mutex::default(),
             counts: Counts::default(),
             pins: Mutex::default(),
         }
@@ -81,10 +101,25 @@ impl Shared {
     /// Keeps what is visible at `revision` from being pruned until the pin is dropped. To be
     /// called under the lock, after comparing with `compacted`: pruning needs the lock as well.
     pub(super) fn pin(&self, _state: &State, revision: i64) -> RevisionPin<'_> {
-        *self.pins.lock().entry(revision).or_insert(0) += 1;
+        self.add_pin(revision);
         RevisionPin {
             shared: self,
             revision,
+        }
+    }
+
+    /// As [`Shared::pin`]; whoever holds an older pin needs no lock.
+    pub(super) fn add_pin(&self, revision: i64) {
+        *self.pins.lock().entry(revision).or_insert(0) += 1;
+    }
+
+    pub(super) fn remove_pin(&self, revision: i64) {
+        let mut pins = self.pins.lock();
+        if let Some(count) = pins.get_mut(&revision) {
+            *count -= 1;
+            if *count == 0 {
+                pins.remove(&revision);
+            }
         }
     }
 
@@ -103,12 +138,6 @@ pub(super) struct RevisionPin<'a> {
 
 impl Drop for RevisionPin<'_> {
     fn drop(&mut self) {
-        let mut pins = self.shared.pins.lock();
-        if let Some(count) = pins.get_mut(&self.revision) {
-            *count -= 1;
-            if *count == 0 {
-                pins.remove(&self.revision);
-            }
-        }
+        self.shared.remove_pin(self.revision);
     }
 }

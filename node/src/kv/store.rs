@@ -4,21 +4,27 @@
 //! itself needs a stored value (compares by value, `ignore_value`, answers with previous values).
 //! Must not know: who leads, what time it is.
 
+mod leases;
+
+use super::access::{Access, authorize};
+use super::auth::{AuthOp, Row};
 use super::change::Change;
 use super::command::{Applied, Command, Compact, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
 use super::digest::Digest;
 use super::error::{Error, Fatal};
+use super::leases::Lease;
 use super::membership::Members;
 use super::provenance::{Authors, Made};
 use super::range::Found;
 use super::reader::Reader;
-use super::rebuild;
+use super::rebuild::{self, MEMBERS_ROW};
 use super::state::Shared;
 use super::txn::{self, Check, Run};
-use super::types::{DeleteRange, Put, PutResult, Revision, Txn};
+use super::types::{DeleteRange, LeaseId, Put, PutResult, Revision, Txn};
 use super::walk::View;
-use crate::caller::Caller;
+use crate::caller::{Caller, Identity};
+use crate::codec::Codec;
 use crate::env::Disk;
 use crate::storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
@@ -26,8 +32,6 @@ use crate::storage::revision_log::{
 use bytes::Bytes;
 use quorate_raft::{EntryId, LogIndex, Membership};
 use std::sync::Arc;
-
-pub(super) const MEMBERS_ROW: &[u8] = b"members";
 
 pub struct Store {
     shared: Arc<Shared>,
@@ -37,6 +41,7 @@ pub struct Store {
     membership_index: LogIndex,
     /// Whose requests are answered in full; none: everybody's.
     origin: Option<u64>,
+    lease_changes: Vec<(LeaseId, Option<Lease>)>,
 }
 
 impl Store {
@@ -45,14 +50,21 @@ impl Store {
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
         let mut rebuild = rebuild::Rebuild::default();
         let (log, opened) = RevisionLog::open(disk, dir, options, &mut |r| rebuild.visit(&r))?;
-        let (state, members, authors) = rebuild.finish()?;
+        let (state, members, authors, auth) = rebuild.finish()?;
         let store = Self {
-            shared: Arc::new(Shared::new(state, log.reader(), members, authors)),
+            shared: Arc::new(Shared::new(
+                state,
+                log.reader(),
+                members,
+                authors,
+                Arc::new(auth),
+            )),
             log,
             digest: Digest(opened.mark.digest),
             applied: opened.mark.applied,
             membership_index: opened.mark.membership_index,
             origin: None,
+            lease_changes: Vec::new(),
         };
         store.compactor().prune_all();
         Ok((store, opened))
@@ -80,7 +92,13 @@ impl Store {
     pub fn retire(&mut self) -> impl Send + use<> {
         let state = self.shared.state.read().without_keys();
         let (members, authors) = (self.members(), Authors::default());
-        let rest = Arc::new(Shared::new(state, self.log.reader(), members, authors));
+        let rest = Arc::new(Shared::new(
+            state,
+            self.log.reader(),
+            members,
+            authors,
+            self.reader().auth(),
+        ));
         self.log.stop();
         std::mem::replace(&mut self.shared, rest)
     }
@@ -211,7 +229,28 @@ impl Store {
         self.log.append(record);
     }
 
+    /// Writes a row of one of the tables; `None` says that it is gone.
+    fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
+        let (mut key, mut bytes) = (Vec::new(), Vec::new());
+        name.write(&mut key);
+        if let Some(row) = row {
+            row.write(&mut bytes);
+        }
+        self.record(&Record::Meta {
+            kind,
+            key: &key,
+            bytes: &bytes,
+        });
+    }
+
     fn execute(&mut self, command: &Command, answer: bool) -> Result<(i64, Response), Stop> {
+        if command.caller.identity != Identity::Node {
+            authorize(
+                &self.shared,
+                command.credentials.as_ref(),
+                Access::of(&command.op),
+            )?;
+        }
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
             Op::Put(put) => {
@@ -229,6 +268,21 @@ impl Store {
             Op::Compact(compact) => {
                 let made = self.made(command);
                 self.compact(*compact, made)
+            }
+            Op::Auth(op) => {
+                self.change_auth(op)?;
+                Ok((self.revision(), Response::Done))
+            }
+            Op::Login(login) => {
+                self.shared
+                    .sessions
+                    .lock()
+                    .add(login.clone(), command.stamp_ms);
+                Ok((self.revision(), Response::LoggedIn(self.applied.index.0)))
+            }
+            Op::Lease(op) => {
+                let response = self.execute_lease(op, command)?;
+                Ok((self.revision(), response))
             }
             Op::Member(op) => {
                 let mut members = self.members();
@@ -354,6 +408,19 @@ impl Store {
         state.timeline.forget(wanted.0);
         drop(state);
         Ok((current, Response::Compact))
+    }
+
+    fn change_auth(&mut self, op: &AuthOp) -> Result<(), Error> {
+        let (auth, rows) = self.shared.auth.load().changed(op)?;
+        for row in rows.iter().chain([&Row::Status]) {
+            match row {
+                Row::Status => self.save_row(MetaKind::Auth, row, Some(&auth.status)),
+                Row::User(name) => self.save_row(MetaKind::Auth, row, auth.user(name).ok()),
+                Row::Role(name) => self.save_row(MetaKind::Auth, row, auth.roles.get(name)),
+            }
+        }
+        self.shared.auth.store(Arc::new(auth));
+        Ok(())
     }
 
     fn save_members(&mut self, members: Members) {

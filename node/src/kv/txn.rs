@@ -236,8 +236,7 @@ impl<'a> Check<'a> {
 
     /// Checks a put, and notes that its key will exist.
     pub(super) fn put(&mut self, put: &'a Put) -> Result<(), Error> {
-        // No lease can be granted yet, so none but 0 exists.
-        if put.lease != LeaseId(0) {
+        if put.lease != LeaseId(0) && self.shared.state.read().leases.get(put.lease).is_none() {
             return Err(Error::LeaseNotFound);
         }
         if (put.ignore_value || put.ignore_lease) && !self.exists(&put.key) {

@@ -44,6 +44,16 @@ impl Interval {
         }
     }
 
+    /// As the revision log has it: an empty end is none.
+    pub(super) fn of_record(start: &[u8], end: &[u8]) -> Self {
+        let [start, end] = [start, end].map(Bytes::copy_from_slice);
+        if end.is_empty() {
+            Self::From(start)
+        } else {
+            Self::Between { start, end }
+        }
+    }
+
     /// All keys that begin with `prefix`; all keys at all when it is empty.
     pub fn prefix(prefix: Bytes) -> Self {
         let kept = prefix.iter().rposition(|&byte| byte != 0xff);
@@ -76,6 +86,12 @@ impl Interval {
             Self::From(_) => None,
             Self::Between { end, .. } => Some(end.clone()),
         }
+    }
+
+    /// Whether some key is contained in both.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let first = self.start().max(other.start());
+        self.contains(first) && other.contains(first)
     }
 
     /// Whether `key` is contained.

@@ -3,6 +3,7 @@
 //! A request is encoded on the caller's thread, travels through the inbox and comes back through
 //! a oneshot. Must not know: which role this member has, disks, sockets.
 
+use crate::kv::auth::Credentials;
 use crate::kv::{self, Caller, Command, RequestId};
 use crate::member::core::input::{AdminCall, AdminReply, Input};
 use crate::member::driver::event::Event;
@@ -14,9 +15,10 @@ use crate::member::reply::Reply;
 use crate::member::types::{
     AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Recover, RequestError,
 };
-use crate::peer::{MemberChange, MemberRequest};
+use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tokio::sync::Notify;
 
 /// Access to the member that this node is. Cloning is cheap.
 #[derive(Clone)]
@@ -27,7 +29,7 @@ pub struct Handle {
 impl Handle {
     /// Proposes a change of this member's own; see [`Handle::propose_as`].
     pub async fn propose(&self, op: kv::Op) -> Result<kv::Applied, RequestError> {
-        self.propose_as(&Caller::NODE, op).await
+        self.propose_as(&Caller::NODE, None, op).await
     }
 
     /// Proposes a change of the state and waits until this member has applied it. Any member
@@ -38,6 +40,7 @@ impl Handle {
     pub async fn propose_as(
         &self,
         caller: &Caller,
+        credentials: Option<Credentials>,
         op: kv::Op,
     ) -> Result<kv::Applied, RequestError> {
         let request = RequestId {
@@ -46,6 +49,7 @@ impl Handle {
         };
         let command = Command {
             caller: caller.clone(),
+            credentials,
             ..Command::new(request, op)
         }
         .encode();
@@ -75,6 +79,19 @@ impl Handle {
         );
         taken(pushed)?;
         answer.await.unwrap_or(Err(RequestError::Stopped))
+    }
+
+    /// Asks the leader how many ms remain of a lease, perhaps after renewing it. Only behind a
+    /// [`Handle::read_barrier`]. `None`: it cannot say, or a renewal must go through the log.
+    pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
+        let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
+        self.request(Input::Lease { question, reply }).ok()?;
+        answer.await.ok()?
+    }
+
+    /// Notified after each turn that has applied something. For one listener.
+    pub fn applied(&self) -> &Notify {
+        &self.shared.applied
     }
 
     /// Runs the member's turns for requests that tasks of this thread make, once the tasks that are

@@ -14,6 +14,11 @@ families! {
             "Proposals that timed out or were refused.";
         pub slow_apply: counter "etcd_server_slow_apply_total"
             "Applies that took too long.";
+        pub leases_granted: counter "etcd_debugging_lease_granted_total" "Leases granted.";
+        pub leases_revoked: counter "etcd_debugging_lease_revoked_total"
+            "Leases revoked or expired.";
+        pub leases_expired: counter "etcd_debugging_server_lease_expired_total"
+            "Leases whose expiry this member has proposed.";
         pub slow_read_indexes: counter "etcd_server_slow_read_indexes_total"
             "Quorum rounds of reads that took too long.";
         pub read_indexes_failed: counter "etcd_server_read_indexes_failed_total"
@@ -56,15 +61,25 @@ pub enum ApplyOp {
     Txn = 2,
     Compaction = 3,
     Member = 4,
+    LeaseGrant = 5,
+    LeaseRevoke = 6,
 }
 
 /// The values of label `op`, in the order of [`ApplyOp`].
-const APPLY_OPS: [&str; 5] = ["Put", "DeleteRange", "Txn", "Compaction", "ClusterMember"];
+const APPLY_OPS: [&str; 7] = [
+    "Put",
+    "DeleteRange",
+    "Txn",
+    "Compaction",
+    "ClusterMember",
+    "LeaseGrant",
+    "LeaseRevoke",
+];
 
 /// The histograms of applying, resolved: the look-up is not for the apply path.
 pub struct ApplyTimes {
     /// By [`ApplyOp`]: refused, done.
-    times: [[Histogram; 2]; 5],
+    times: [[Histogram; 2]; APPLY_OPS.len()],
 }
 
 impl ApplyTimes {

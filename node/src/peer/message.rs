@@ -116,6 +116,14 @@ impl CallRefusal {
     }
 }
 
+/// Asks the leader what remains of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseQuestion {
+    pub id: i64,
+    /// After it has got its whole TTL again.
+    pub renews: bool,
+}
+
 /// One message of the stream between two members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
@@ -158,6 +166,17 @@ pub enum PeerMessage {
         /// Where its log begins: what the snapshot does not contain is applied again from there.
         at_least: LogIndex,
     },
+    /// To the leader of `term`.
+    Leases {
+        term: Term,
+        call: u64,
+        questions: Vec<LeaseQuestion>,
+    },
+    /// The ms that remain of each.
+    LeasesReply {
+        call: u64,
+        answers: Vec<Option<u64>>,
+    },
 }
 
 impl PeerMessage {
@@ -165,10 +184,11 @@ impl PeerMessage {
     /// It is never kept for a later connection, and who sends it is told when it has not left.
     pub const fn is_sent_once(&self) -> bool {
         match self {
-            Self::Forward { .. } | Self::Call { .. } => true,
+            Self::Forward { .. } | Self::Call { .. } | Self::Leases { .. } => true,
             Self::Raft(_)
             | Self::ForwardRefused { .. }
             | Self::CallReply { .. }
+            | Self::LeasesReply { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
             | Self::HistoryWanted { .. } => false,

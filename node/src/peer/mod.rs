@@ -8,5 +8,6 @@ pub mod url;
 
 pub use life::{OwnLife, PeerLife, PeerStart};
 pub use message::{
-    CallRefusal, ForwardRefusal, HelloRefusal, MemberChange, MemberRequest, PeerMessage,
+    CallRefusal, ForwardRefusal, HelloRefusal, LeaseQuestion, MemberChange, MemberRequest,
+    PeerMessage,
 };

@@ -7,25 +7,29 @@
 
 use super::client_io::ClientIo;
 use super::context::{CONCURRENT_STREAMS_MAX, Context};
-use super::frame::send;
+use super::frame::{send, send_patiently, while_open};
 use super::http_routes::BodyError;
-use super::receive::{RequestBody, receive};
+use super::methods::Rpc;
+use super::receive::{Pieces, RequestBody, receive};
+use super::reply::Payload;
 use super::seats::Seat;
+use super::streams::{Answers, Requests, Streamed};
 use super::{grpc, http_routes};
 use crate::kv::Caller;
-use crate::service::Client;
 use crate::service::budget::{Held, SMALL_BYTES};
+use crate::service::{Client, Status};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::server::SendResponse;
-use h2::{Reason, RecvStream};
-use http::{HeaderMap, Request, Response, request};
-use http_body::Body;
-use http_body_util::Full;
+use h2::{Reason, RecvStream, SendStream};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header, request};
+use http_body::{Body, Frame};
+use http_body_util::{Either, Full, StreamBody};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus::IntGauge;
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::future::{Future, poll_fn};
@@ -56,6 +60,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
+const TOKEN: HeaderName = HeaderName::from_static("token");
+
 pub(super) struct Connection {
     pub(super) context: Arc<Context>,
     pub(super) client: Client,
@@ -81,6 +87,34 @@ impl Connection {
         } else {
             answer
         }
+    }
+
+    /// Who makes a call: the bearer of its token, or else whoever has connected.
+    pub(super) async fn client_of(&self, metadata: &HeaderMap) -> Cow<'_, Client> {
+        let token = metadata
+            .get(TOKEN)
+            .or_else(|| metadata.get(header::AUTHORIZATION));
+        let Some(token) = token.map(HeaderValue::as_bytes) else {
+            return Cow::Borrowed(&self.client);
+        };
+        let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
+        Cow::Owned(self.client.with_token(token).await)
+    }
+
+    /// Begins a call that is a stream.
+    pub(super) async fn open(
+        &self,
+        rpc: Rpc,
+        metadata: HeaderMap,
+        requests: Requests,
+    ) -> Result<Answers, Status> {
+        let (context, client) = (
+            Arc::clone(&self.context),
+            self.client_of(&metadata).await.into_owned(),
+        );
+        Streamed { context, client }
+            .open(rpc, grpc::terms(&metadata, 0), requests)
+            .await
     }
 
     pub(super) fn unfinished(&self) -> Unfinished<'_> {
@@ -231,21 +265,37 @@ async fn exchange(
     if grpc::is_grpc(&head.headers) {
         return grpc::serve(connection, head, body, respond).await;
     }
-    let body = collect(connection, &head.headers, RequestBody::new(body)).await;
-    let (head, body) = plain(connection, &head, body).await.into_parts();
+    let answer = Box::pin(plain(
+        connection,
+        &head,
+        Either::Right(RequestBody::new(body)),
+    ));
+    let (head, payload) = tokio::select! {
+        biased;
+        answer = answer => answer.into_parts(),
+        _ = poll_fn(|task| respond.poll_reset(task)) => return,
+    };
     // An error means that the client has gone.
-    let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), body.is_empty())
-    else {
+    let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), false) else {
         return;
     };
-    if body.len() <= SMALL_BYTES {
-        let _ = stream.send_data(body, true);
-    } else if send(&mut stream, body).await.is_ok() {
-        let _ = stream.send_data(Bytes::new(), true);
-    }
+    let _ = send_payload(&mut stream, payload).await;
 }
 
-async fn collect<B>(
+async fn send_payload(stream: &mut SendStream<Bytes>, payload: Payload) -> Result<(), h2::Error> {
+    match payload {
+        Payload::Whole(body) if body.len() <= SMALL_BYTES => return stream.send_data(body, true),
+        Payload::Whole(body) => send(stream, body).await?,
+        Payload::Endless(mut pieces) => {
+            while let Some(Some(piece)) = while_open(stream, pieces.next()).await {
+                send_patiently(stream, piece).await?;
+            }
+        }
+    }
+    stream.send_data(Bytes::new(), true)
+}
+
+pub(super) async fn collect<B>(
     connection: &Connection,
     headers: &HeaderMap,
     body: B,
@@ -268,17 +318,15 @@ where
     Ok((bytes, Some(held)))
 }
 
-async fn plain(
-    connection: &Connection,
-    head: &request::Parts,
-    body: Result<(Bytes, Option<Held>), BodyError>,
-) -> Response<Bytes> {
-    let (body, _held) = match body {
-        Ok((bytes, held)) => (Ok(bytes), held),
-        Err(error) => (Err(error), None),
-    };
+async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> Response<Payload> {
     let answer = http_routes::answer(connection, head, body).await;
-    answer.map(|body| connection.count(body))
+    answer.map(|payload| match payload {
+        Payload::Whole(body) => Payload::Whole(connection.count(body)),
+        Payload::Endless(pieces) => {
+            let unsent = Arc::clone(&connection.client.unsent);
+            Payload::Endless(pieces.map(move |piece| unsent.count(piece)).boxed())
+        }
+    })
 }
 
 async fn http1<S>(connection: &Connection, io: S, seat: &Seat)
@@ -287,11 +335,16 @@ where
 {
     let answer = |head: request::Parts, body: Incoming| async move {
         seat.asked();
-        let body = collect(connection, &head.headers, body).await;
-        seat.set_waiting(true);
-        let answer = plain(connection, &head, body).await;
+        let mut answer = pin!(plain(connection, &head, Either::Left(body)));
+        let answer = poll_fn(|task| {
+            let polled = answer.as_mut().poll(task);
+            seat.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
+            polled
+        });
+        let answer = answer.await;
         // A large one has yet to be sent.
-        seat.set_waiting(connection.client.unsent.is_held());
+        let is_endless = matches!(answer.body(), Payload::Endless(_));
+        seat.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
     };
     let gives_way = async {
@@ -315,12 +368,18 @@ pub(super) async fn http1_with<S, F>(
     answer: impl Fn(request::Parts, Incoming) -> F,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
-    F: Future<Output = Response<Bytes>>,
+    F: Future<Output = Response<Payload>>,
 {
     let service = service_fn(|request: Request<Incoming>| {
         let (head, body) = request.into_parts();
         let answer = answer(head, body);
-        async move { Ok::<_, Infallible>(answer.await.map(Full::new)) }
+        let body = |payload| match payload {
+            Payload::Whole(body) => Either::Left(Full::new(body)),
+            Payload::Endless(pieces) => {
+                Either::Right(StreamBody::new(pieces.map(data_frame).boxed()))
+            }
+        };
+        async move { Ok::<_, Infallible>(answer.await.map(body)) }
     });
     let mut connection = pin!(
         hyper::server::conn::http1::Builder::new()
@@ -336,6 +395,10 @@ pub(super) async fn http1_with<S, F>(
         () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
+}
+
+fn data_frame(piece: Bytes) -> Result<Frame<Bytes>, Infallible> {
+    Ok(Frame::data(piece))
 }
 
 #[cfg(test)]

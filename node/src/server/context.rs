@@ -2,9 +2,9 @@
 
 use super::methods::Methods;
 use super::origin::Hosts;
+use super::reflection::Reflection;
 use super::seats::connections_max;
 use super::secure::HANDSHAKES_MAX;
-use super::streaming::Reflection;
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
 use crate::service::{INFLIGHT_REQUESTS_MAX, Service};
@@ -14,6 +14,7 @@ use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 /// Concurrent streams of one HTTP/2 connection, however much more the configuration allows: what
 /// is left of [`INFLIGHT_REQUESTS_MAX`] is for others.
@@ -31,6 +32,7 @@ pub struct Config {
     pub threads: usize,
     pub connections_max: usize,
     pub hosts: Hosts,
+    pub gateway: bool,
 }
 
 impl Config {
@@ -46,6 +48,7 @@ impl Config {
             max_concurrent_streams: node.max_concurrent_streams,
             threads: std::thread::available_parallelism().map_or(1, usize::from),
             connections_max: connections_max(descriptors),
+            gateway: node.gateway,
             hosts: Hosts::new(&node.advertise_client_urls, &node.host_whitelist),
         }
     }
@@ -61,10 +64,16 @@ pub struct Context {
     /// TLS handshakes that may begin.
     pub(super) handshakes: Arc<Semaphore>,
     pub(super) reflection: Reflection,
+    pub(super) shutdown: CancellationToken,
 }
 
 impl Context {
-    pub(super) fn new(config: Config, service: Arc<Service>, tls: tls::Ports) -> Self {
+    pub(super) fn new(
+        config: Config,
+        service: Arc<Service>,
+        tls: tls::Ports,
+        shutdown: CancellationToken,
+    ) -> Self {
         let metrics = Arc::clone(service.metrics());
         Self {
             config,
@@ -74,6 +83,7 @@ impl Context {
             settings: Arc::clone(service.settings()),
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             reflection: Reflection::default(),
+            shutdown,
             service,
         }
     }

@@ -2,16 +2,17 @@
 //!
 //! Must not know: frames, what a call means.
 
-use super::frame::{decode, encode};
 use super::methods::Rpc;
-use super::{convert, health, txn_wire};
-use crate::kv::{Compact, Revision};
-use crate::service::{Call, Code, MembershipView, Service, Status};
+use super::protobuf::{decode, encode};
+use super::{auth, convert, health, txn_wire};
+use crate::kv::{Compact, LeaseId, Revision};
+use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::history::v1 as history;
 use quorate_api::moment::Moment;
+use quorate_api::{v3electionpb, v3lockpb};
 
 pub(super) async fn answer(
     service: &Service,
@@ -57,27 +58,26 @@ pub(super) async fn answer(
         | Rpc::MemberUpdate
         | Rpc::MemberList
         | Rpc::MemberPromote => cluster(service, call, rpc, message).await,
-        Rpc::Alarm | Rpc::Status | Rpc::Defragment | Rpc::HashKv | Rpc::MoveLeader => {
+        Rpc::LeaseGrant | Rpc::LeaseRevoke | Rpc::LeaseTimeToLive | Rpc::LeaseLeases => {
+            Box::pin(lease(service, call, rpc, message)).await
+        }
+        Rpc::Lock | Rpc::Unlock | Rpc::Campaign | Rpc::Proclaim | Rpc::Leader | Rpc::Resign => {
+            let answer = Box::pin(election(service, call, rpc, message)).await;
+            answer.map_err(|status| Status::new(Code::Unknown, status.message))
+        }
+        Rpc::Alarm | Rpc::Hash | Rpc::Status | Rpc::Defragment | Rpc::HashKv | Rpc::MoveLeader => {
             maintenance(service, call, rpc, message).await
         }
-        Rpc::RevisionAt => {
-            let request: history::RevisionAtRequest = decode(message)?;
-            let moment = match request.ago_ms {
-                0 => Moment::At(request.unix_ms),
-                ago_ms => Moment::Ago(ago_ms),
-            };
-            let revision = call.revision_at(moment.unix_ms(service.unix_ms())).await?.0;
-            encode(&history::RevisionAtResponse { revision })
-        }
-        Rpc::Changes => {
-            let request: history::ChangesRequest = decode(message)?;
-            let limit = convert::limit(request.limit);
-            let changes = call.changes(request.key, limit).await?;
-            let changes = changes.iter().map(convert::change).collect();
-            encode(&history::ChangesResponse { changes })
-        }
+        Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
+        Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),
-        Rpc::Streaming | Rpc::Unserved => not_unary(),
+        Rpc::RangeStream
+        | Rpc::Watch
+        | Rpc::LeaseKeepAlive
+        | Rpc::Observe
+        | Rpc::HealthWatch
+        | Rpc::Reflection
+        | Rpc::Unserved => not_unary(),
     }
 }
 
@@ -152,7 +152,10 @@ async fn maintenance(
         Rpc::Alarm => {
             let request: pb::AlarmRequest = decode(message)?;
             let revision = call
-                .alarm(request.action() == AlarmAction::Activate)
+                .alarm(
+                    request.action() != AlarmAction::Get,
+                    request.action() == AlarmAction::Activate,
+                )
                 .await?;
             encode(&pb::AlarmResponse {
                 header: header(revision),
@@ -161,12 +164,20 @@ async fn maintenance(
         }
         Rpc::Status => {
             let _: pb::StatusRequest = decode(message)?;
-            encode(&convert::standing(&call.status()?))
+            encode(&convert::standing(&call.status().await?))
         }
         Rpc::Defragment => {
             let _: pb::DefragmentRequest = decode(message)?;
-            call.defragment()?;
+            call.defragment().await?;
             encode(&pb::DefragmentResponse { header: None })
+        }
+        Rpc::Hash => {
+            let _: pb::HashRequest = decode(message)?;
+            let (revision, hashed) = call.hash_kv(Revision(0)).await?;
+            encode(&pb::HashResponse {
+                header: header(revision),
+                hash: hashed.hash,
+            })
         }
         Rpc::HashKv => {
             let request: pb::HashKvRequest = decode(message)?;
@@ -185,4 +196,149 @@ async fn maintenance(
         }
         _ => not_unary(),
     }
+}
+
+async fn provenance(
+    service: &Service,
+    call: Call<'_>,
+    rpc: Rpc,
+    message: Bytes,
+) -> Result<Bytes, Status> {
+    match rpc {
+        Rpc::RevisionAt => {
+            let request: history::RevisionAtRequest = decode(message)?;
+            let moment = match request.ago_ms {
+                0 => Moment::At(request.unix_ms),
+                ago_ms => Moment::Ago(ago_ms),
+            };
+            let revision = call.revision_at(moment.unix_ms(service.unix_ms())).await?.0;
+            encode(&history::RevisionAtResponse { revision })
+        }
+        Rpc::Changes => {
+            let request: history::ChangesRequest = decode(message)?;
+            let limit = convert::limit(request.limit);
+            let changes = call.changes(request.key, limit).await?;
+            let changes = changes.iter().map(convert::change).collect();
+            encode(&history::ChangesResponse { changes })
+        }
+        _ => not_unary(),
+    }
+}
+
+async fn lease(
+    service: &Service,
+    call: Call<'_>,
+    rpc: Rpc,
+    message: Bytes,
+) -> Result<Bytes, Status> {
+    let header = |revision| Some(convert::header(&service.member(), revision));
+    match rpc {
+        Rpc::LeaseGrant => {
+            let request: pb::LeaseGrantRequest = decode(message)?;
+            let (revision, id, ttl) = call.grant(LeaseId(request.id), request.ttl).await?;
+            encode(&pb::LeaseGrantResponse {
+                header: header(revision),
+                id: id.0,
+                ttl: ttl.cast_signed(),
+                error: String::new(),
+            })
+        }
+        Rpc::LeaseRevoke => {
+            let request: pb::LeaseRevokeRequest = decode(message)?;
+            let header = header(call.revoke(LeaseId(request.id)).await?);
+            encode(&pb::LeaseRevokeResponse { header })
+        }
+        Rpc::LeaseTimeToLive => {
+            let pb::LeaseTimeToLiveRequest { id, keys } = decode(message)?;
+            let (revision, found) = call.time_to_live(LeaseId(id), keys).await?;
+            encode(&pb::LeaseTimeToLiveResponse {
+                header: header(revision),
+                id,
+                ttl: found.as_ref().map_or(-1, |it| it.remaining.cast_signed()),
+                granted_ttl: found.as_ref().map_or(0, |it| it.granted.cast_signed()),
+                keys: found.map(|it| it.keys).unwrap_or_default(),
+            })
+        }
+        Rpc::LeaseLeases => {
+            let _: pb::LeaseLeasesRequest = decode(message)?;
+            let (revision, ids) = call.leases().await?;
+            let leases = ids.iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
+            encode(&pb::LeaseLeasesResponse {
+                header: header(revision),
+                leases,
+            })
+        }
+        _ => not_unary(),
+    }
+}
+
+/// etcd's Lock and Election services, whose errors all have the code `Unknown`.
+async fn election(
+    service: &Service,
+    call: Call<'_>,
+    rpc: Rpc,
+    message: Bytes,
+) -> Result<Bytes, Status> {
+    let header = |revision| Some(convert::header(&service.member(), revision));
+    match rpc {
+        Rpc::Lock => {
+            let v3lockpb::LockRequest { name, lease } = decode(message)?;
+            let (revision, claim) = call.campaign(&name, LeaseId(lease), Bytes::new()).await?;
+            encode(&v3lockpb::LockResponse {
+                header: header(revision),
+                key: claim.key,
+            })
+        }
+        Rpc::Unlock => {
+            let v3lockpb::UnlockRequest { key } = decode(message)?;
+            let header = header(call.unlock(key).await?);
+            encode(&v3lockpb::UnlockResponse { header })
+        }
+        Rpc::Campaign => {
+            let v3electionpb::CampaignRequest { name, lease, value } = decode(message)?;
+            let (revision, claim) = call.campaign(&name, LeaseId(lease), value).await?;
+            let leader = Some(v3electionpb::LeaderKey {
+                name,
+                key: claim.key,
+                rev: claim.revision.0,
+                lease: claim.lease.0,
+            });
+            encode(&v3electionpb::CampaignResponse {
+                header: header(revision),
+                leader,
+            })
+        }
+        Rpc::Proclaim => {
+            let v3electionpb::ProclaimRequest { leader, value } = decode(message)?;
+            let header = header(call.proclaim(&claim(leader)?, value).await?);
+            encode(&v3electionpb::ProclaimResponse { header })
+        }
+        Rpc::Resign => {
+            let v3electionpb::ResignRequest { leader } = decode(message)?;
+            let header = header(call.resign(&claim(leader)?).await?);
+            encode(&v3electionpb::ResignResponse { header })
+        }
+        Rpc::Leader => {
+            let v3electionpb::LeaderRequest { name } = decode(message)?;
+            let (revision, kv) = call.leader(&name).await?;
+            let kv = kv.ok_or_else(|| Status::new(Code::Unknown, "election: no leader"))?;
+            encode(&v3electionpb::LeaderResponse {
+                header: header(revision),
+                kv: Some(convert::key_value(kv)),
+            })
+        }
+        _ => not_unary(),
+    }
+}
+
+fn claim(leader: Option<v3electionpb::LeaderKey>) -> Result<Claim, Status> {
+    let missing = || Status::new(Code::Unknown, "\"leader\" field must be provided");
+    let v3electionpb::LeaderKey {
+        key, rev, lease, ..
+    } = leader.ok_or_else(missing)?;
+    Ok(Claim {
+        key,
+        revision: Revision(rev),
+        lease: LeaseId(lease),
+    })
 }

@@ -5,52 +5,63 @@
 //! Caveat: gzip is read and not written; a client that compresses takes plain answers as well.
 
 use super::connection::Connection;
-use super::receive::{RequestBody, Unreceived, due, receive};
+use super::protobuf::FRAME_HEADER_BYTES;
+use super::receive::{RequestBody, Unreceived, due, receive, split};
 use crate::service::budget::Held;
 use crate::service::{Code, Status, errors};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
+use futures_util::{Stream, TryStreamExt};
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use http_body_util::BodyExt;
 use std::future::poll_fn;
 use std::io::Read;
+use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// Bytes before each message: a flag and the length.
-const FRAME_HEADER_BYTES: usize = 5;
-
 /// A compressed message is unfolded by so much at a time.
 const INFLATE_BYTES: usize = 64 << 10;
 
-pub(super) fn decode<M: prost::Message + Default>(message: Bytes) -> Result<M, Status> {
-    M::decode(message).map_err(undecodable)
+/// The messages in frames that we have made.
+pub(super) fn messages(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let frame = frames.split_off(..announced(frames, usize::MAX).ok()??)?;
+        frame.get(FRAME_HEADER_BYTES..)
+    })
 }
 
-pub(super) fn undecodable(error: prost::DecodeError) -> Status {
-    Status::new(
-        Code::Internal,
-        format!("grpc: error unmarshalling request: {error}"),
-    )
-}
-
-pub(super) fn encode<M: prost::Message>(message: &M) -> Result<Bytes, Status> {
-    let len = message.encoded_len();
-    let Ok(wire_len) = u32::try_from(len) else {
-        let text = format!(
-            "grpc: trying to send message larger than max ({len} vs. {})",
-            u32::MAX
-        );
-        return Err(Status::new(Code::ResourceExhausted, text));
-    };
-    let mut frame = BytesMut::with_capacity(FRAME_HEADER_BYTES + len);
-    frame.put_u8(0);
-    frame.put_u32(wire_len);
-    message.encode_raw(&mut frame);
-    Ok(frame.freeze())
+/// The messages of a call in which the client may send many, each whenever it likes.
+pub(super) fn read_messages(
+    connection: &Connection,
+    headers: &HeaderMap,
+    body: RecvStream,
+) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
+    let (bytes_max, encoding) = (
+        connection.context.receive_bytes_max(),
+        check_encoding(headers),
+    );
+    let share = Arc::clone(&connection.client.received);
+    let pieces = RequestBody::new(body).into_data_stream();
+    let frames = split(pieces, &share, move |so_far| {
+        Ok(announced(so_far, bytes_max)?.filter(|len| *len <= so_far.len()))
+    });
+    frames.and_then(move |frame| {
+        let (encoding, mut held) = (encoding.clone(), share.nothing());
+        async move {
+            match strip_frame(frame, bytes_max)? {
+                (false, message) => Ok(message),
+                (true, packed) => {
+                    encoding?;
+                    Box::pin(inflate(&packed, bytes_max, &mut held)).await
+                }
+            }
+        }
+    })
 }
 
 /// A message as it came, and what it holds of its connection's share.
@@ -107,24 +118,29 @@ impl From<Unreceived> for Status {
     }
 }
 
-/// How long the frame will be, at most. Refuses a message by the length it announces, before it is
-/// all here, and anything beyond it.
-fn check_length(so_far: &[u8], bytes_max: usize) -> Result<usize, Status> {
+/// How long the first frame is, once its header is here. Refuses a message by that length.
+fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
     let Some(header) = so_far.first_chunk::<FRAME_HEADER_BYTES>() else {
-        return Ok(FRAME_HEADER_BYTES + bytes_max);
+        return Ok(None);
     };
     let len = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
     if len > bytes_max {
         let text = format!("grpc: received message larger than max ({len} vs. {bytes_max})");
         return Err(Status::new(Code::ResourceExhausted, text));
     }
-    if so_far.len() > FRAME_HEADER_BYTES + len {
+    Ok(Some(FRAME_HEADER_BYTES + len))
+}
+
+/// How long the one frame of a unary call will be, at most.
+fn check_length(so_far: &[u8], bytes_max: usize) -> Result<usize, Status> {
+    let len = announced(so_far, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
+    if so_far.len() > len {
         return Err(Status::new(
             Code::Internal,
             "grpc: more bytes than the one message of a unary call announces",
         ));
     }
-    Ok(FRAME_HEADER_BYTES + len)
+    Ok(len)
 }
 
 fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Status> {
@@ -241,6 +257,32 @@ pub(super) async fn send(
         stream.send_data(bytes.split_to(len), false)?;
     }
     Ok(())
+}
+
+/// As [`send`], for as long as it takes: a watcher may stop reading, and go on later.
+pub(super) async fn send_patiently(
+    stream: &mut SendStream<Bytes>,
+    mut bytes: Bytes,
+) -> Result<(), h2::Error> {
+    while !bytes.is_empty() {
+        stream.reserve_capacity(bytes.len());
+        let capacity = poll_fn(|task| stream.poll_capacity(task)).await;
+        let len = capacity.ok_or(Reason::CANCEL)??.min(bytes.len());
+        stream.send_data(bytes.split_to(len), false)?;
+    }
+    Ok(())
+}
+
+/// `None` when the client leaves first.
+pub(super) async fn while_open<T>(
+    stream: &mut SendStream<Bytes>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        _ = poll_fn(|task| stream.poll_reset(task)) => None,
+    }
 }
 
 pub(super) fn trailers_ok() -> HeaderMap {

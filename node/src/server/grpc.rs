@@ -6,15 +6,20 @@
 //! Must not know: messages.
 
 use super::connection::Connection;
-use super::frame::{read_message, send, trailers, trailers_ok};
-use super::methods::{Method, Rpc, unknown};
-use super::{dispatch, streaming};
+use super::frame::{
+    Message, messages, read_message, read_messages, send, send_patiently, trailers, trailers_ok,
+    while_open,
+};
+use super::methods::{Kind, Method, Rpc, unknown};
+use super::{dispatch, reflection};
 use crate::service::budget::SMALL_BYTES;
 use crate::service::{ApiVersion, Code, Status, Terms, errors};
 use bytes::Bytes;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request};
+use http::{HeaderMap, HeaderName, HeaderValue, header, request};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -41,35 +46,84 @@ pub(super) async fn serve(
         return refuse(&mut respond, &unknown(path));
     };
     method.counters.started.inc();
-    let code = match method.rpc {
-        Rpc::Streaming => streaming::serve(connection, head, body, respond).await,
-        Rpc::Unserved => {
-            let text = format!("quorate: {} is not served by this version", &path[1..]);
-            let status = Status::new(Code::Unimplemented, text);
-            refuse(&mut respond, &status);
-            status.code
+    let handled = Handled(method, Code::Cancelled);
+    let ended = match (method.check_served(), method.kind) {
+        (Err(status), _) => Err(status),
+        (Ok(()), Kind::Unary) => unary(connection, method, head.headers, body, &mut respond).await,
+        (Ok(()), _) if method.rpc == Rpc::Reflection => {
+            let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
+            return handled.with(code);
         }
-        _ => match unary(connection, method, head.headers, body).await {
-            Ok(frame) => {
-                context
-                    .metrics
-                    .server
-                    .client_sent_bytes
-                    .inc_by(frame.len() as u64);
-                method.counters.sent.inc();
-                answer(connection, &mut respond, frame).await;
-                Code::Ok
-            }
-            Err(status) => {
-                if status == errors::TOO_MANY_REQUESTS {
-                    context.metrics.server.refused_overload.inc();
-                }
-                refuse(&mut respond, &status);
-                status.code
-            }
-        },
+        (Ok(()), _) => {
+            Box::pin(streamed(
+                connection,
+                method,
+                head.headers,
+                body,
+                &mut respond,
+            ))
+            .await
+        }
     };
-    method.counters.handled[code as usize].inc();
+    let code = ended.unwrap_or_else(|status| {
+        if status == errors::TOO_MANY_REQUESTS {
+            context.metrics.server.refused_overload.inc();
+        }
+        refuse(&mut respond, &status);
+        status.code
+    });
+    handled.with(code);
+}
+
+/// Counts a call when it ends, also with its connection: dashboards take started less handled for
+/// the streams that are open.
+struct Handled<'a>(&'a Method, Code);
+
+impl Handled<'_> {
+    fn with(mut self, code: Code) {
+        self.1 = code;
+    }
+}
+
+impl Drop for Handled<'_> {
+    fn drop(&mut self) {
+        self.0.counters.handled[self.1 as usize].inc();
+    }
+}
+
+/// What the metadata of a call say.
+pub(super) fn terms(headers: &HeaderMap, bytes: usize) -> Terms {
+    let version = headers.get(CLIENT_API_VERSION);
+    Terms {
+        api_version: ApiVersion::read(version.map(HeaderValue::as_bytes)),
+        needs_leader: headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
+        bytes,
+    }
+}
+
+/// Makes a unary call within its deadline, and returns the framed answer.
+pub(super) async fn call(
+    connection: &Connection,
+    rpc: Rpc,
+    headers: HeaderMap,
+    message: Message,
+) -> Result<Bytes, Status> {
+    let uncounted = if message.held.is_some() {
+        0
+    } else {
+        message.bytes.len()
+    };
+    let client = connection.client_of(&headers).await;
+    let call = client.call(terms(&headers, uncounted));
+    let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
+    // They may be many times larger than they were on the wire, and the answer may take long.
+    drop(headers);
+    let service = &connection.context.service;
+    let mut answer = pin!(dispatch::answer(service, call, rpc, message.bytes));
+    match timeout {
+        Some(timeout) => service.within(timeout, answer.as_mut()).await,
+        None => answer.await,
+    }
 }
 
 async fn unary(
@@ -77,29 +131,83 @@ async fn unary(
     method: &Method,
     headers: HeaderMap,
     body: RecvStream,
-) -> Result<Bytes, Status> {
-    let context = &*connection.context;
+    respond: &mut SendResponse<Bytes>,
+) -> Result<Code, Status> {
+    let metrics = &connection.context.metrics.server;
     let message = read_message(connection, &headers, body).await?;
-    let len = message.bytes.len();
-    let received = &context.metrics.server.client_received_bytes;
-    received.inc_by(len as u64);
+    metrics
+        .client_received_bytes
+        .inc_by(message.bytes.len() as u64);
     method.counters.received.inc();
-    let version = headers.get(CLIENT_API_VERSION);
-    let terms = Terms {
-        api_version: ApiVersion::read(version.map(HeaderValue::as_bytes)),
-        needs_leader: headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
-        bytes: if message.held.is_some() { 0 } else { len },
+    // Only these wait without a limit, and must leave their queue with the client.
+    let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
+    let frame = tokio::select! {
+        biased;
+        frame = call(connection, method.rpc, headers, message) => frame?,
+        _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Code::Cancelled),
     };
-    let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
-    // They may be many times larger than they were on the wire, and the answer may take long.
-    drop(headers);
-    let call = connection.client.call(terms);
-    let service = &context.service;
-    let mut answer = pin!(dispatch::answer(service, call, method.rpc, message.bytes));
-    match timeout {
-        Some(timeout) => service.within(timeout, answer.as_mut()).await,
-        None => answer.await,
-    }
+    metrics.client_sent_bytes.inc_by(frame.len() as u64);
+    method.counters.sent.inc();
+    answer(connection, respond, frame).await;
+    Ok(Code::Ok)
+}
+
+/// An error is one that the client has yet to be told.
+async fn streamed(
+    connection: &Connection,
+    method: &Method,
+    headers: HeaderMap,
+    body: RecvStream,
+    respond: &mut SendResponse<Bytes>,
+) -> Result<Code, Status> {
+    let metrics = &connection.context.metrics.server;
+    let requests = if method.kind == Kind::BidiStream {
+        read_messages(connection, &headers, body).boxed()
+    } else {
+        stream::iter([Ok(read_message(connection, &headers, body).await?.bytes)]).boxed()
+    };
+    let (received, bytes) = (
+        method.counters.received.clone(),
+        metrics.client_received_bytes.clone(),
+    );
+    let requests = requests.inspect_ok(move |message| {
+        received.inc();
+        bytes.inc_by(message.len() as u64);
+    });
+    let mut answers = connection
+        .open(method.rpc, headers, requests.boxed())
+        .await?;
+    let Ok(mut stream) = respond.send_response(head(), false) else {
+        return Ok(Code::Cancelled);
+    };
+    let status = loop {
+        let frames = match while_open(&mut stream, answers.try_next()).await {
+            Some(Ok(Some(frames))) => frames,
+            Some(Ok(None)) => break Status::new(Code::Ok, ""),
+            Some(Err(status)) => break status,
+            None => return Ok(Code::Cancelled),
+        };
+        metrics.client_sent_bytes.inc_by(frames.len() as u64);
+        method
+            .counters
+            .sent
+            .inc_by(messages(&frames).count() as u64);
+        if send_patiently(&mut stream, connection.count(frames))
+            .await
+            .is_err()
+        {
+            return Ok(Code::Cancelled);
+        }
+    };
+    let _ = stream.send_trailers(trailers(&status));
+    Ok(status.code)
+}
+
+fn head() -> http::Response<()> {
+    let mut head = http::Response::new(());
+    head.headers_mut()
+        .insert(header::CONTENT_TYPE, CONTENT_TYPE_GRPC);
+    head
 }
 
 /// Reads the header `grpc-timeout`: up to eight digits and a unit.
@@ -122,10 +230,7 @@ fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
 
 /// Head, message and trailers. Errors mean that the client has gone, which ends the call anyway.
 async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, frame: Bytes) {
-    let mut head = http::Response::new(());
-    head.headers_mut()
-        .insert(header::CONTENT_TYPE, CONTENT_TYPE_GRPC);
-    let Ok(mut stream) = respond.send_response(head, false) else {
+    let Ok(mut stream) = respond.send_response(head(), false) else {
         return;
     };
     let sent = if frame.len() > SMALL_BYTES {
@@ -140,10 +245,7 @@ async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, fram
 
 /// A refusal is only a head.
 pub(super) fn refuse(respond: &mut SendResponse<Bytes>, status: &Status) {
-    let mut head = http::Response::new(());
-    *head.status_mut() = StatusCode::OK;
-    head.headers_mut()
-        .insert(header::CONTENT_TYPE, CONTENT_TYPE_GRPC);
+    let mut head = head();
     head.headers_mut().extend(trailers(status));
     let _ = respond.send_response(head, true);
 }

@@ -4,17 +4,21 @@
 //! answered with JSON that says what happened and what to do.
 //! Must not know: gRPC, HTTP versions.
 
-use super::connection::Connection;
+use super::connection::{Connection, collect};
 use super::percent;
-use super::receive::Unreceived;
-use super::reply::{self, Problem};
-use super::{info, probes};
-use crate::kv::{DeleteRange, Interval, KeyChange, KeyValue, Put, RangeRequest, Revision};
+use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong_method};
+use super::receive::{Pieces, Unreceived};
+use super::reply::{self, KeyValueJson, Payload, Problem, textual};
+use super::{gateway, info, probes, sse};
+use crate::kv::{
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyChange, LeaseId, Put,
+    RangeRequest, Revision, Txn, TxnOp, TxnOpResult,
+};
 use crate::service::{Call, Code, Probe, Status, Terms, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use http::{Method, Response, StatusCode, request};
+use http::{HeaderValue, Method, Response, StatusCode, header, request};
 use quorate_api::moment::{self, Moment};
 use serde::{Deserialize, Serialize};
 
@@ -44,15 +48,15 @@ impl From<Unreceived> for BodyError {
 pub(super) async fn answer(
     connection: &Connection,
     head: &request::Parts,
-    body: Result<Bytes, BodyError>,
-) -> Response<Bytes> {
+    body: Pieces,
+) -> Response<Payload> {
     let context = &*connection.context;
     let admitted = context.config.hosts.admit(head, connection.is_secure);
     let (route, answer) = match admitted {
         Ok(()) => routed(connection, head, body).await,
         Err(problem) => ("refused", Err(problem)),
     };
-    let response = answer.unwrap_or_else(Problem::into_response);
+    let response = answer.unwrap_or_else(|problem| problem.into_response().map(Payload::Whole));
     let status = response.status();
     context
         .metrics
@@ -67,16 +71,27 @@ pub(super) async fn answer(
 async fn routed(
     connection: &Connection,
     head: &request::Parts,
-    body: Result<Bytes, BodyError>,
-) -> (&'static str, Result<Response<Bytes>, Problem>) {
+    body: Pieces,
+) -> (&'static str, Result<Response<Payload>, Problem>) {
     let context = &*connection.context;
     let path = head.uri.path();
-    match path {
+    if let Some(route) = gateway::route(path).filter(|_| context.config.gateway) {
+        return (
+            "/v3",
+            Ok(gateway::answer(connection, head, route, body).await),
+        );
+    }
+    let client = connection.client_of(&head.headers).await;
+    if path == "/watch" || path.starts_with("/watch/") {
+        return ("/watch", sse::watch(&client, head).await);
+    }
+    let call = client.call(Terms::default());
+    let (route, answer) = match path {
         "/health" => ("/health", probes::health(context, head).await),
         "/version" => ("/version", get(head, || Ok(info::version(context)))),
         "/status" => ("/status", get(head, || Ok(info::status(context)))),
         "/metrics" => ("/metrics", get(head, || Ok(info::metrics(context)))),
-        "/key" | "/key/" => ("/key", list(connection, head).await),
+        "/key" | "/key/" => ("/key", list(call, head).await),
         _ if path == "/livez" || path.starts_with("/livez/") => {
             ("/livez", probes::probe(context, head, Probe::Live).await)
         }
@@ -85,103 +100,30 @@ async fn routed(
         }
         _ if path.starts_with("/key/") => (
             "/key/{key}",
-            key(connection, head, &path["/key/".len()..], body).await,
+            key(connection, call, head, &path["/key/".len()..], body).await,
         ),
         _ if path.starts_with("/history/") => (
             "/history/{key}",
-            history(connection, head, &path["/history/".len()..]).await,
+            history(call, head, &path["/history/".len()..]).await,
         ),
         _ => ("other", Err(unknown_path(path))),
-    }
-}
-
-pub(super) fn get<T>(
-    head: &request::Parts,
-    answer: impl FnOnce() -> Result<T, Problem>,
-) -> Result<T, Problem> {
-    if head.method == Method::GET {
-        answer()
-    } else {
-        Err(wrong_method(head, "GET"))
-    }
-}
-
-fn wrong_method(head: &request::Parts, allow: &'static str) -> Problem {
-    Problem {
-        status: StatusCode::METHOD_NOT_ALLOWED,
-        code: Code::Unimplemented,
-        message: format!("{} is not supported on {}", head.method, head.uri.path()),
-        remedy: format!("Use one of: {allow}."),
-        allow: Some(allow),
-    }
+    };
+    (route, answer.map(|answer| answer.map(Payload::Whole)))
 }
 
 fn unknown_path(path: &str) -> Problem {
-    if path.starts_with("/v3") {
-        return Problem {
-            status: StatusCode::NOT_IMPLEMENTED,
-            code: Code::Unimplemented,
-            message: format!("the JSON gateway ({path}) is not served by this version"),
-            remedy: format!("Use gRPC on the same port, or: {KEY_REMEDY}"),
-            allow: None,
-        };
+    if gateway::route(path).is_some() {
+        return Problem::missing(
+            "the JSON gateway is switched off",
+            "Start this member without --enable-grpc-gateway=false, or use gRPC.",
+        );
     }
     Problem::missing(
         format!("there is nothing at {path}"),
-        "Known paths: /key/NAME, /key?prefix=TEXT, /history/NAME, /status, /health, /livez, /readyz, /version, \
-         /metrics. gRPC is served on the same port.",
+        "Known paths: /key/NAME, /key?prefix=TEXT, /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
+         /status, /health, /livez, /readyz, /version, /metrics, /v3/…; \
+         gRPC is served on the same port.",
     )
-}
-
-/// One pair as JSON. A key or value that is not UTF-8 travels as base64 under another name.
-#[derive(Serialize)]
-struct KeyValueJson {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value_base64: Option<String>,
-    version: i64,
-    create_revision: i64,
-    mod_revision: i64,
-    #[serde(skip_serializing_if = "is_zero")]
-    lease: i64,
-}
-
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde hands out references"
-)]
-fn is_zero(number: &i64) -> bool {
-    *number == 0
-}
-
-/// As text if it is, else as base64.
-fn textual(bytes: &[u8]) -> (Option<String>, Option<String>) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(BASE64.encode(bytes))),
-    }
-}
-
-impl From<KeyValue> for KeyValueJson {
-    fn from(pair: KeyValue) -> Self {
-        let (key, key_base64) = textual(&pair.key);
-        let (value, value_base64) = textual(&pair.value);
-        Self {
-            key,
-            key_base64,
-            value,
-            value_base64,
-            version: pair.version,
-            create_revision: pair.create_revision.0,
-            mod_revision: pair.mod_revision.0,
-            lease: pair.lease.0,
-        }
-    }
 }
 
 #[derive(Serialize)]
@@ -217,33 +159,30 @@ struct PutBody {
     value_base64: Option<String>,
 }
 
-fn call(connection: &Connection) -> Call<'_> {
-    connection.client.call(Terms::default())
-}
-
 /// `/key/{key}`
 async fn key(
     connection: &Connection,
+    call: Call<'_>,
     head: &request::Parts,
     encoded: &str,
-    body: Result<Bytes, BodyError>,
+    body: Pieces,
 ) -> Result<Response<Bytes>, Problem> {
     let key = percent::decode(encoded).map_err(|bad| malformed("path", head, bad))?;
     let key = Bytes::from(key);
     match head.method {
-        Method::GET => get_key(connection, head, key).await,
-        Method::PUT | Method::DELETE if !query(head)?.is_empty() => Err(Problem::bad(
+        Method::GET => get_key(call, head, key).await,
+        Method::DELETE if !query(head)?.is_empty() => Err(Problem::bad(
             format!("{} takes no parameters", head.method),
             "Nothing was changed. Leave them out; a question mark in a key is written %3F.",
         )),
-        Method::PUT => put_key(connection, key, body).await,
-        Method::DELETE => delete_key(connection, key).await,
+        Method::PUT => put_key(connection, call, head, key, body).await,
+        Method::DELETE => delete_key(call, head, key).await,
         _ => Err(wrong_method(head, "GET, PUT, DELETE")),
     }
 }
 
 async fn get_key(
-    connection: &Connection,
+    call: Call<'_>,
     head: &request::Parts,
     key: Bytes,
 ) -> Result<Response<Bytes>, Problem> {
@@ -252,20 +191,23 @@ async fn get_key(
         match name.as_str() {
             "serializable" => request.serializable = flag(&name, &value)?,
             "revision" => request.revision = Revision(number(&name, &value, 0, i64::MAX)?),
-            "at" => request.revision = revision_at(connection, &value).await?,
+            "at" => request.revision = revision_at(call, &value).await?,
             _ => return Err(unknown_parameter(&name, "serializable, revision, at")),
         }
     }
     let revision = request.revision.0;
-    let found = call(connection).range(request, |result, _| {
+    let found = call.range(request, |result, _| {
         let pair = result.kvs.into_iter().next()?;
-        Some(Found {
-            pair: pair.into(),
-            revision: result.revision.0,
-        })
+        Some((
+            pair.mod_revision,
+            Found {
+                pair: pair.into(),
+                revision: result.revision.0,
+            },
+        ))
     });
     match found.await? {
-        Some(found) => Ok(reply::json(StatusCode::OK, &found)),
+        Some((tag, found)) => Ok(tagged(reply::json(StatusCode::OK, &found), tag)),
         None if revision > 0 => Err(Problem::missing(
             format!(
                 "key {:?} did not exist at revision {revision}",
@@ -282,10 +224,13 @@ async fn get_key(
 
 async fn put_key(
     connection: &Connection,
+    call: Call<'_>,
+    head: &request::Parts,
     key: Bytes,
-    body: Result<Bytes, BodyError>,
+    body: Pieces,
 ) -> Result<Response<Bytes>, Problem> {
-    let body = body.map_err(|error| match error {
+    let body = collect(connection, &head.headers, body).await;
+    let (body, _held) = body.map_err(|error| match error {
         BodyError::TooLarge { bytes_max } => Problem {
             status: StatusCode::PAYLOAD_TOO_LARGE,
             ..Problem::bad(
@@ -299,13 +244,81 @@ async fn put_key(
         BodyError::Unreceived(unreceived) => Status::from(unreceived).into(),
     })?;
     let value = put_value(&body)?;
-    let (key_text, key_base64) = textual(&key);
+    let (mut ttl, condition) = (None, condition(head, &key)?);
+    for (name, value) in query(head)? {
+        match name.as_str() {
+            "ttl" => ttl = Some(number(&name, &value, 1, i64::from(u32::MAX))?),
+            _ => return Err(unknown_parameter(&name, "ttl")),
+        }
+    }
+    let lease = match ttl {
+        Some(ttl) => call.grant(LeaseId(0), ttl).await?.1,
+        None => LeaseId(0),
+    };
     let put = Put {
-        key,
+        key: key.clone(),
         value,
+        lease,
         ..Put::default()
     };
-    let (revision, _) = call(connection).put(put).await.map_err(|status| {
+    let written = write(call, &key, condition, TxnOp::Put(put)).await;
+    if ttl.is_some()
+        && written
+            .as_ref()
+            .is_err_and(|it| it.status.is_client_error())
+    {
+        // Should this fail, it expires.
+        let _ = call.revoke(lease).await;
+    }
+    written
+}
+
+/// What `If-Match` or `If-None-Match` demand. The ETag of a key is its `mod_revision`.
+fn condition(head: &request::Parts, key: &Bytes) -> Result<Option<Compare>, Problem> {
+    let given = |name| head.headers.get(name).map(HeaderValue::as_bytes);
+    let (result, revision) = match (given(header::IF_MATCH), given(header::IF_NONE_MATCH)) {
+        (None, None) => return Ok(None),
+        (None, Some(b"*")) => (CompareResult::Equal, 0),
+        (Some(b"*"), None) => (CompareResult::Greater, 0),
+        (Some([b'"', tag @ .., b'"'] | tag), None) => {
+            (CompareResult::Equal, number("If-Match", tag, 1, i64::MAX)?)
+        }
+        _ => {
+            return Err(Problem::bad(
+                "this condition is not supported",
+                "Send either If-Match with the ETag of the key, or If-None-Match: * to create it.",
+            ));
+        }
+    };
+    let (interval, target) = (
+        Interval::Key(key.clone()),
+        CompareTarget::Mod(Revision(revision)),
+    );
+    Ok(Some(Compare {
+        interval,
+        target,
+        result,
+    }))
+}
+
+fn tagged(mut response: Response<Bytes>, revision: Revision) -> Response<Bytes> {
+    let tag = HeaderValue::try_from(format!("\"{revision}\"")).expect("digits and quotes");
+    response.headers_mut().insert(header::ETAG, tag);
+    response
+}
+
+async fn write(
+    call: Call<'_>,
+    key: &[u8],
+    condition: Option<Compare>,
+    op: TxnOp,
+) -> Result<Response<Bytes>, Problem> {
+    let txn = Txn {
+        compare: Vec::from_iter(condition),
+        success: vec![op],
+        failure: Vec::new(),
+    };
+    let (revision, result) = call.txn(txn).await.map_err(|status| {
         let too_large = status == errors::REQUEST_TOO_LARGE;
         let problem = Problem::from(status);
         if too_large {
@@ -319,13 +332,35 @@ async fn put_key(
             problem
         }
     })?;
-    let changed = Changed {
-        key: key_text,
-        key_base64,
-        deleted: None,
-        revision: revision.0,
+    let deleted = match result.responses.first() {
+        Some(TxnOpResult::DeleteRange { result, .. }) => Some(result.deleted),
+        Some(_) => None,
+        None => {
+            return Err(Problem {
+                status: StatusCode::PRECONDITION_FAILED,
+                code: Code::FailedPrecondition,
+                ..Problem::bad(
+                    "the key is not as the condition expects",
+                    "Nothing was changed. GET the key for its present value and ETag.",
+                )
+            });
+        }
     };
-    Ok(reply::json(StatusCode::OK, &changed))
+    let (key, key_base64) = textual(key);
+    let response = reply::json(
+        StatusCode::OK,
+        &Changed {
+            key,
+            key_base64,
+            deleted,
+            revision: revision.0,
+        },
+    );
+    Ok(if deleted.is_some() {
+        response
+    } else {
+        tagged(response, revision)
+    })
 }
 
 fn put_value(body: &[u8]) -> Result<Bytes, Problem> {
@@ -356,20 +391,22 @@ fn put_value(body: &[u8]) -> Result<Bytes, Problem> {
     }
 }
 
-async fn delete_key(connection: &Connection, key: Bytes) -> Result<Response<Bytes>, Problem> {
-    let (key_text, key_base64) = textual(&key);
+async fn delete_key(
+    call: Call<'_>,
+    head: &request::Parts,
+    key: Bytes,
+) -> Result<Response<Bytes>, Problem> {
     let delete = DeleteRange {
-        interval: Interval::Key(key),
+        interval: Interval::Key(key.clone()),
         prev_kv: false,
     };
-    let (revision, result) = call(connection).delete_range(delete).await?;
-    let changed = Changed {
-        key: key_text,
-        key_base64,
-        deleted: Some(result.deleted),
-        revision: revision.0,
-    };
-    Ok(reply::json(StatusCode::OK, &changed))
+    write(
+        call,
+        &key,
+        condition(head, &key)?,
+        TxnOp::DeleteRange(delete),
+    )
+    .await
 }
 
 #[derive(Serialize)]
@@ -406,7 +443,7 @@ struct HistoryJson {
 
 /// `/history/{key}?limit=…`
 async fn history(
-    connection: &Connection,
+    call: Call<'_>,
     head: &request::Parts,
     encoded: &str,
 ) -> Result<Response<Bytes>, Problem> {
@@ -420,13 +457,13 @@ async fn history(
         }
     }
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let changes = call(connection).changes(key.into(), limit).await?;
+    let changes = call.changes(key.into(), limit).await?;
     let changes = changes.iter().map(ChangeJson::from).collect();
     Ok(reply::json(StatusCode::OK, &HistoryJson { changes }))
 }
 
 /// `/key?prefix=…&limit=…&after=…`
-async fn list(connection: &Connection, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
+async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
     if head.method != Method::GET {
         let mut problem = wrong_method(head, "GET");
         problem.remedy = format!("A key is missing in the path. {KEY_REMEDY}");
@@ -442,7 +479,7 @@ async fn list(connection: &Connection, head: &request::Parts) -> Result<Response
             "serializable" => serializable = flag(&name, &value)?,
             "keys_only" => keys_only = flag(&name, &value)?,
             "revision" => revision = Revision(number(&name, &value, 0, i64::MAX)?),
-            "at" => revision = revision_at(connection, &value).await?,
+            "at" => revision = revision_at(call, &value).await?,
             _ => {
                 let known = "prefix, after, limit, serializable, keys_only, revision, at";
                 return Err(unknown_parameter(&name, known));
@@ -463,7 +500,7 @@ async fn list(connection: &Connection, head: &request::Parts) -> Result<Response
         revision,
         ..RangeRequest::new(interval)
     };
-    let listed = call(connection).range(request, |result, _| {
+    let listed = call.range(request, |result, _| {
         let listed = Listed {
             kvs: result.kvs.into_iter().map(KeyValueJson::from).collect(),
             count: result.count,
@@ -498,64 +535,11 @@ fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
     })
 }
 
-fn query(head: &request::Parts) -> Result<Vec<(String, Vec<u8>)>, Problem> {
-    percent::query(head.uri.query().unwrap_or("")).map_err(|bad| malformed("query", head, bad))
-}
-
-fn malformed(part: &str, head: &request::Parts, bad: percent::Malformed) -> Problem {
-    Problem::bad(
-        format!(
-            "the {part} of {} has a broken escape at byte {}",
-            head.uri, bad.position
-        ),
-        "Write each byte that cannot stand for itself as % and two hexadecimal digits; a percent \
-         sign is %25.",
-    )
-}
-
-fn unknown_parameter(name: &str, known: &str) -> Problem {
-    Problem::bad(
-        format!("unknown parameter {name:?}"),
-        format!("Known here: {known}."),
-    )
-}
-
-fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
-    match value {
-        b"" | b"true" | b"1" => Ok(true),
-        b"false" | b"0" => Ok(false),
-        _ => Err(Problem::bad(
-            format!(
-                "{name}={} is neither true nor false",
-                String::from_utf8_lossy(value)
-            ),
-            format!("Write {name}=true or leave it out."),
-        )),
-    }
-}
-
-async fn revision_at(connection: &Connection, moment: &[u8]) -> Result<Revision, Problem> {
+async fn revision_at(call: Call<'_>, moment: &[u8]) -> Result<Revision, Problem> {
     let moment: Result<Moment, _> = String::from_utf8_lossy(moment).parse();
     let moment = moment.map_err(|error| {
         Problem::bad(error.to_string(), "A plus sign in a query is written %2B.")
     })?;
-    let unix_ms = moment.unix_ms(connection.context.service.unix_ms());
-    Ok(call(connection).revision_at(unix_ms).await?)
-}
-
-fn number(name: &str, value: &[u8], min: i64, max: i64) -> Result<i64, Problem> {
-    let parsed = std::str::from_utf8(value)
-        .ok()
-        .and_then(|text| text.parse().ok());
-    parsed
-        .filter(|number| (min..=max).contains(number))
-        .ok_or_else(|| {
-            Problem::bad(
-                format!(
-                    "{name}={} is not a number in range",
-                    String::from_utf8_lossy(value)
-                ),
-                format!("Give a whole number from {min} to {max}."),
-            )
-        })
+    let unix_ms = moment.unix_ms(call.unix_ms());
+    Ok(call.revision_at(unix_ms).await?)
 }

@@ -9,9 +9,16 @@ use crate::service::{Code, Status};
 pub(super) enum Rpc {
     Range,
     Put,
-    DeleteRange,
     Txn,
+    DeleteRange,
     Compact,
+    RangeStream,
+    Watch,
+    LeaseGrant,
+    LeaseRevoke,
+    LeaseKeepAlive,
+    LeaseTimeToLive,
+    LeaseLeases,
     MemberAdd,
     MemberRemove,
     MemberUpdate,
@@ -20,20 +27,50 @@ pub(super) enum Rpc {
     Alarm,
     Status,
     Defragment,
+    Hash,
     HashKv,
     MoveLeader,
+    Auth(AuthRpc),
+    Lock,
+    Unlock,
+    Campaign,
+    Proclaim,
+    Leader,
+    Observe,
+    Resign,
     RevisionAt,
     Changes,
     HealthCheck,
-    /// A stream, or a service that a library answers.
-    Streaming,
+    HealthWatch,
+    Reflection,
     /// On the wire, not in this version.
     Unserved,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AuthRpc {
+    AuthEnable,
+    AuthDisable,
+    AuthStatus,
+    Authenticate,
+    UserAdd,
+    UserGet,
+    UserList,
+    UserDelete,
+    UserChangePassword,
+    UserGrantRole,
+    UserRevokeRole,
+    RoleAdd,
+    RoleGet,
+    RoleList,
+    RoleDelete,
+    RoleGrantPermission,
+    RoleRevokePermission,
+}
+
 /// How often each side speaks, as the label `grpc_type` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     Unary,
     ServerStream,
     BidiStream,
@@ -41,112 +78,101 @@ enum Kind {
 
 use Kind::{BidiStream, ServerStream, Unary};
 
-/// Every method, the busiest first: the search goes from the top.
-const METHODS: &[(&str, Kind, Rpc)] = &[
-    ("/etcdserverpb.KV/Range", Unary, Rpc::Range),
-    ("/etcdserverpb.KV/Put", Unary, Rpc::Put),
-    ("/etcdserverpb.KV/Txn", Unary, Rpc::Txn),
-    ("/etcdserverpb.KV/DeleteRange", Unary, Rpc::DeleteRange),
-    ("/etcdserverpb.KV/Compact", Unary, Rpc::Compact),
-    ("/etcdserverpb.KV/RangeStream", ServerStream, Rpc::Unserved),
-    ("/etcdserverpb.Watch/Watch", BidiStream, Rpc::Unserved),
-    ("/etcdserverpb.Lease/LeaseGrant", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Lease/LeaseRevoke", Unary, Rpc::Unserved),
-    (
-        "/etcdserverpb.Lease/LeaseKeepAlive",
-        BidiStream,
-        Rpc::Unserved,
-    ),
-    ("/etcdserverpb.Lease/LeaseTimeToLive", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Lease/LeaseLeases", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Cluster/MemberAdd", Unary, Rpc::MemberAdd),
-    (
-        "/etcdserverpb.Cluster/MemberRemove",
-        Unary,
-        Rpc::MemberRemove,
-    ),
-    (
-        "/etcdserverpb.Cluster/MemberUpdate",
-        Unary,
-        Rpc::MemberUpdate,
-    ),
-    ("/etcdserverpb.Cluster/MemberList", Unary, Rpc::MemberList),
-    (
-        "/etcdserverpb.Cluster/MemberPromote",
-        Unary,
-        Rpc::MemberPromote,
-    ),
-    ("/etcdserverpb.Maintenance/Alarm", Unary, Rpc::Alarm),
-    ("/etcdserverpb.Maintenance/Status", Unary, Rpc::Status),
-    (
-        "/etcdserverpb.Maintenance/Defragment",
-        Unary,
-        Rpc::Defragment,
-    ),
-    ("/etcdserverpb.Maintenance/Hash", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Maintenance/HashKV", Unary, Rpc::HashKv),
-    (
-        "/etcdserverpb.Maintenance/Snapshot",
-        ServerStream,
-        Rpc::Unserved,
-    ),
-    (
-        "/etcdserverpb.Maintenance/MoveLeader",
-        Unary,
-        Rpc::MoveLeader,
-    ),
-    ("/etcdserverpb.Maintenance/Downgrade", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/AuthEnable", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/AuthDisable", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/AuthStatus", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/Authenticate", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/UserAdd", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/UserGet", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/UserList", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/UserDelete", Unary, Rpc::Unserved),
-    (
-        "/etcdserverpb.Auth/UserChangePassword",
-        Unary,
-        Rpc::Unserved,
-    ),
-    ("/etcdserverpb.Auth/UserGrantRole", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/UserRevokeRole", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/RoleAdd", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/RoleGet", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/RoleList", Unary, Rpc::Unserved),
-    ("/etcdserverpb.Auth/RoleDelete", Unary, Rpc::Unserved),
-    (
-        "/etcdserverpb.Auth/RoleGrantPermission",
-        Unary,
-        Rpc::Unserved,
-    ),
-    (
-        "/etcdserverpb.Auth/RoleRevokePermission",
-        Unary,
-        Rpc::Unserved,
-    ),
-    (
-        "/quorate.history.v1.History/RevisionAt",
-        Unary,
-        Rpc::RevisionAt,
-    ),
-    ("/quorate.history.v1.History/Changes", Unary, Rpc::Changes),
-    ("/grpc.health.v1.Health/Check", Unary, Rpc::HealthCheck),
-    ("/grpc.health.v1.Health/Watch", ServerStream, Rpc::Streaming),
-    (
-        "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-        BidiStream,
-        Rpc::Streaming,
-    ),
-    (
-        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
-        BidiStream,
-        Rpc::Streaming,
-    ),
-];
+type Row = (&'static str, Kind, Rpc, &'static str);
+
+macro_rules! rows {
+    ($($service:literal { $($name:ident: $kind:ident $rpc:ident $(($auth:ident))? $gateway:literal;)* })*) => {
+        &[$($((concat!("/", $service, "/", stringify!($name)), $kind, Rpc::$rpc $((AuthRpc::$auth))?, $gateway),)*)*]
+    };
+}
+
+/// Every method with its path in the JSON gateway, the busiest first: the search goes from the top.
+const METHODS: &[Row] = rows! {
+    "etcdserverpb.KV" {
+        Range: Unary Range "/kv/range";
+        Put: Unary Put "/kv/put";
+        Txn: Unary Txn "/kv/txn";
+        DeleteRange: Unary DeleteRange "/kv/deleterange";
+        Compact: Unary Compact "/kv/compaction";
+        RangeStream: ServerStream RangeStream "";
+    }
+    "etcdserverpb.Watch" {
+        Watch: BidiStream Watch "/watch";
+    }
+    "etcdserverpb.Lease" {
+        LeaseGrant: Unary LeaseGrant "/lease/grant";
+        LeaseRevoke: Unary LeaseRevoke "/lease/revoke";
+        LeaseKeepAlive: BidiStream LeaseKeepAlive "/lease/keepalive";
+        LeaseTimeToLive: Unary LeaseTimeToLive "/lease/timetolive";
+        LeaseLeases: Unary LeaseLeases "/lease/leases";
+    }
+    "etcdserverpb.Cluster" {
+        MemberAdd: Unary MemberAdd "/cluster/member/add";
+        MemberRemove: Unary MemberRemove "/cluster/member/remove";
+        MemberUpdate: Unary MemberUpdate "/cluster/member/update";
+        MemberList: Unary MemberList "/cluster/member/list";
+        MemberPromote: Unary MemberPromote "/cluster/member/promote";
+    }
+    "etcdserverpb.Maintenance" {
+        Alarm: Unary Alarm "/maintenance/alarm";
+        Status: Unary Status "/maintenance/status";
+        Defragment: Unary Defragment "/maintenance/defragment";
+        Hash: Unary Hash "/maintenance/hash";
+        HashKV: Unary HashKv "/maintenance/hashkv";
+        Snapshot: ServerStream Unserved "/maintenance/snapshot";
+        MoveLeader: Unary MoveLeader "/maintenance/transfer-leadership";
+        Downgrade: Unary Unserved "/maintenance/downgrade";
+    }
+    "etcdserverpb.Auth" {
+        AuthEnable: Unary Auth(AuthEnable) "/auth/enable";
+        AuthDisable: Unary Auth(AuthDisable) "/auth/disable";
+        AuthStatus: Unary Auth(AuthStatus) "/auth/status";
+        Authenticate: Unary Auth(Authenticate) "/auth/authenticate";
+        UserAdd: Unary Auth(UserAdd) "/auth/user/add";
+        UserGet: Unary Auth(UserGet) "/auth/user/get";
+        UserList: Unary Auth(UserList) "/auth/user/list";
+        UserDelete: Unary Auth(UserDelete) "/auth/user/delete";
+        UserChangePassword: Unary Auth(UserChangePassword) "/auth/user/changepw";
+        UserGrantRole: Unary Auth(UserGrantRole) "/auth/user/grant";
+        UserRevokeRole: Unary Auth(UserRevokeRole) "/auth/user/revoke";
+        RoleAdd: Unary Auth(RoleAdd) "/auth/role/add";
+        RoleGet: Unary Auth(RoleGet) "/auth/role/get";
+        RoleList: Unary Auth(RoleList) "/auth/role/list";
+        RoleDelete: Unary Auth(RoleDelete) "/auth/role/delete";
+        RoleGrantPermission: Unary Auth(RoleGrantPermission) "/auth/role/grant";
+        RoleRevokePermission: Unary Auth(RoleRevokePermission) "/auth/role/revoke";
+    }
+    "v3lockpb.Lock" {
+        Lock: Unary Lock "/lock/lock";
+        Unlock: Unary Unlock "/lock/unlock";
+    }
+    "v3electionpb.Election" {
+        Campaign: Unary Campaign "/election/campaign";
+        Proclaim: Unary Proclaim "/election/proclaim";
+        Leader: Unary Leader "/election/leader";
+        Observe: ServerStream Observe "/election/observe";
+        Resign: Unary Resign "/election/resign";
+    }
+    "quorate.history.v1.History" {
+        RevisionAt: Unary RevisionAt "";
+        Changes: Unary Changes "";
+    }
+    "grpc.health.v1.Health" {
+        Check: Unary HealthCheck "";
+        Watch: ServerStream HealthWatch "";
+    }
+    "grpc.reflection.v1.ServerReflection" {
+        ServerReflectionInfo: BidiStream Reflection "";
+    }
+    "grpc.reflection.v1alpha.ServerReflection" {
+        ServerReflectionInfo: BidiStream Reflection "";
+    }
+};
 
 pub(super) struct Method {
     path: &'static str,
+    gateway: &'static str,
+    pub(super) kind: Kind,
     pub(super) rpc: Rpc,
     pub(super) counters: MethodMetrics,
 }
@@ -157,8 +183,8 @@ pub(super) struct Methods {
 
 impl Methods {
     pub(super) fn new(metrics: &ServerMetrics) -> Self {
-        let method = |&(path, kind, rpc): &(&'static str, Kind, Rpc)| {
-            let kind = match kind {
+        let method = |&(path, kind, rpc, gateway): &Row| {
+            let label = match kind {
                 Unary => "unary",
                 ServerStream => "server_stream",
                 BidiStream => "bidi_stream",
@@ -166,8 +192,10 @@ impl Methods {
             let (service, name) = split(path).expect("the table holds whole paths");
             Method {
                 path,
+                gateway,
+                kind,
                 rpc,
-                counters: metrics.method(kind, service, name),
+                counters: metrics.method(label, service, name),
             }
         };
         Self {
@@ -177,6 +205,33 @@ impl Methods {
 
     pub(super) fn find(&self, path: &str) -> Option<&Method> {
         self.methods.iter().find(|method| method.path == path)
+    }
+
+    /// By what follows `/v3` in the gateway.
+    pub(super) fn find_json(&self, path: &str) -> Option<&Method> {
+        let path = match path {
+            "/kv/lease/revoke" | "/kv/lease/timetolive" | "/kv/lease/leases" => {
+                &path["/kv".len()..]
+            }
+            "" => return None,
+            _ => path,
+        };
+        self.methods.iter().find(|method| method.gateway == path)
+    }
+}
+
+impl Method {
+    /// Of its service, and its own.
+    pub(super) fn names(&self) -> (&'static str, &'static str) {
+        split(self.path).expect("the table holds whole paths")
+    }
+
+    pub(super) fn check_served(&self) -> Result<(), Status> {
+        if self.rpc != Rpc::Unserved {
+            return Ok(());
+        }
+        let text = format!("quorate: {} is not served by this version", &self.path[1..]);
+        Err(Status::new(Code::Unimplemented, text))
     }
 }
 

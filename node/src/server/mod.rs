@@ -6,21 +6,23 @@
 //! and stay on theirs: a request crosses threads only on its way to the member and back. A monitor
 //! port, where one is asked for, serves health and metrics without TLS.
 //!
-//! Reading order: `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`, `frame`, `calls`,
-//! `convert`, `txn_wire`, `health`, `origin`, `http_routes`, `probes`, `info`, `monitor_port`,
-//! `admin`.
+//! Reading order: `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`, `frame`,
+//! `dispatch`, `streams`, `convert`, `txn_wire`, `watch_wire`, `health`, `origin`, `gateway`,
+//! `http_routes`, `probes`, `info`, `monitor_port`, `admin`.
 //! Must not know: what a request means; that is for `service`.
 //! Caveat: connections are handed out in turn, so a thread with few but busy ones may be the
 //! slowest; spreading streams instead would cost a hand-over per request.
 
 mod admin;
 mod admin_port;
+mod auth;
 mod client_io;
 mod connection;
 mod context;
 mod convert;
 mod dispatch;
 mod frame;
+mod gateway;
 mod grpc;
 mod health;
 mod http_routes;
@@ -30,14 +32,19 @@ mod monitor_port;
 mod origin;
 mod percent;
 mod probes;
+mod protobuf;
+mod query;
 mod receive;
+mod reflection;
 mod reply;
 mod seats;
 mod secure;
-mod streaming;
+mod sse;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod txn_wire;
+mod watch_wire;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
 use crate::tls::{self, Port};
@@ -135,7 +142,7 @@ pub fn serve(
 
     let threads = config.threads.max(1);
     let seats = Seats::new(config.connections_max, shutdown.clone());
-    let context = Arc::new(Context::new(config, service, tls));
+    let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
     let mut workers = Vec::with_capacity(threads);
     let mut stopped = Vec::with_capacity(threads);
     let mut first = Some((clients, admin, monitors));

@@ -8,10 +8,11 @@
 use super::connection::{Connection, http1_with};
 use super::context::Context;
 use super::http_routes;
-use super::reply::Problem;
+use super::reply::{Payload, Problem};
 use crate::kv::{Caller, Identity};
-use bytes::Bytes;
 use http::{Response, request};
+use http_body_util::Either;
+use hyper::body::Incoming;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -50,8 +51,9 @@ pub(super) async fn serve(
                         address: Some(address.ip()),
                     };
                     let connection = &Connection::new(context, caller, false);
-                    let answer =
-                        |head: request::Parts, _| async move { answer(connection, &head).await };
+                    let answer = |head: request::Parts, body| async move {
+                        answer(connection, &head, body).await
+                    };
                     http1_with(stream, stop, answer).await;
                     drop(permit);
                 });
@@ -65,11 +67,15 @@ pub(super) async fn serve(
     }
 }
 
-async fn answer(connection: &Connection, head: &request::Parts) -> Response<Bytes> {
+async fn answer(
+    connection: &Connection,
+    head: &request::Parts,
+    body: Incoming,
+) -> Response<Payload> {
     let path = head.uri.path();
     let first = path.split('/').nth(1).unwrap_or_default();
     if matches!(first, "health" | "livez" | "readyz" | "metrics" | "version") {
-        return http_routes::answer(connection, head, Ok(Bytes::new())).await;
+        return http_routes::answer(connection, head, Either::Left(body)).await;
     }
     Problem::missing(
         format!("there is nothing at {path} on this port"),
@@ -77,4 +83,5 @@ async fn answer(connection: &Connection, head: &request::Parts) -> Response<Byte
          client port.",
     )
     .into_response()
+    .map(Payload::Whole)
 }

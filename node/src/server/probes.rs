@@ -3,8 +3,8 @@
 //! Must not know: what a check looks at.
 
 use super::context::Context;
-use super::http_routes::get;
 use super::percent;
+use super::query::get;
 use super::reply::{self, Problem};
 use crate::service::{Check, Probe};
 use bytes::Bytes;

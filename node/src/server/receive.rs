@@ -3,15 +3,19 @@
 //! Must not know: what is in a request.
 
 use super::connection::Connection;
-use crate::service::budget::Held;
-use bytes::Bytes;
+use crate::service::Status;
+use crate::service::budget::{Held, Share};
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, Stream, StreamExt};
 use h2::RecvStream;
 use http::HeaderMap;
 use http_body::{Body, Frame};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Either};
+use hyper::body::Incoming;
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -30,6 +34,9 @@ pub(super) fn due(began: Instant, moved: usize) -> Instant {
     let allowed = Duration::from_secs((moved / PACE_BYTES_PER_S) as u64);
     began + PATIENCE + allowed
 }
+
+/// The body of a request in either version of HTTP.
+pub(super) type Pieces = Either<Incoming, RequestBody>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Unreceived {
@@ -90,6 +97,45 @@ where
         whole.extend_from_slice(&piece);
         whole_max = bytes_max(&whole)?;
     }
+}
+
+/// Cuts a body into messages as it arrives. `first_len` says how long the first one is, once all of
+/// it is there. What is left at the end is handed out as it is.
+pub(super) fn split<P, E, F>(
+    pieces: P,
+    share: &Arc<Share>,
+    first_len: F,
+) -> impl Stream<Item = Result<Bytes, Status>> + use<P, E, F>
+where
+    P: Stream<Item = Result<Bytes, E>> + Unpin,
+    E: Display,
+    F: FnMut(&[u8]) -> Result<Option<usize>, Status>,
+{
+    let state = (pieces.fuse(), BytesMut::new(), share.nothing(), first_len);
+    stream::try_unfold(
+        state,
+        |(mut pieces, mut buffer, mut held, mut first_len)| async move {
+            let len = loop {
+                if let Some(len) = first_len(&buffer)? {
+                    break len;
+                }
+                match pieces.next().await {
+                    Some(Ok(piece)) if held.grow(piece.len()) => buffer.extend_from_slice(&piece),
+                    Some(Ok(_)) => return Err(Unreceived::NoRoom.into()),
+                    Some(Err(error)) => return Err(Unreceived::Broken(error.to_string()).into()),
+                    None if buffer.is_empty() => return Ok(None),
+                    None => break buffer.len(),
+                }
+            };
+            held.shrink(len);
+            let message = buffer.split_to(len).freeze();
+            if len > buffer.len() {
+                // A small rest, which is all that is counted, would keep the whole allocation.
+                buffer = BytesMut::from(&buffer[..]);
+            }
+            Ok(Some((message, (pieces, buffer, held, first_len))))
+        },
+    )
 }
 
 pub(super) struct RequestBody {

@@ -2,10 +2,37 @@
 //!
 //! Must not know: routes.
 
-use crate::service::{Code, Status};
+use crate::kv::KeyValue;
+use crate::service::{Code, Status, errors};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
+
+/// The body of an answer.
+pub(super) enum Payload {
+    Whole(Bytes),
+    /// Each piece is sent as soon as it is there.
+    Endless(BoxStream<'static, Bytes>),
+}
+
+impl Payload {
+    /// Ends with the first error, in the words of `shown`.
+    pub(super) fn until_error(
+        pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+        shown: fn(&Status) -> String,
+    ) -> Self {
+        let all = stream::unfold(Some(pieces.boxed()), move |mut rest| async move {
+            Some(match rest.as_mut()?.next().await? {
+                Ok(piece) => (piece, rest),
+                Err(status) => (shown(&status).into(), None),
+            })
+        });
+        Self::Endless(all.boxed())
+    }
+}
 
 /// Something went wrong; the three texts are what the client gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +102,19 @@ impl Problem {
 impl From<Status> for Problem {
     fn from(status: Status) -> Self {
         let (http, remedy) = match status.code {
+            _ if status == errors::USER_NAME_EMPTY || status == errors::INVALID_TOKEN => (
+                StatusCode::UNAUTHORIZED,
+                "POST name and password to /v3/auth/authenticate, and send the token as \
+                 Authorization: Bearer TOKEN.",
+            ),
+            _ if status == errors::COMPACTED => (
+                StatusCode::BAD_REQUEST,
+                "That part of the history is gone. Ask for a later revision or moment.",
+            ),
+            Code::PermissionDenied => (
+                StatusCode::FORBIDDEN,
+                "Nothing was changed. Have root grant a role that covers these keys.",
+            ),
             Code::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "Try again, or ask another member. A write may have happened: read before \
@@ -105,7 +145,6 @@ impl From<Status> for Problem {
             | Code::Cancelled
             | Code::Unknown
             | Code::AlreadyExists
-            | Code::PermissionDenied
             | Code::Aborted
             | Code::Internal
             | Code::DataLoss
@@ -147,4 +186,48 @@ pub(super) fn typed(
     let no_sniff = HeaderName::from_static("x-content-type-options");
     headers.insert(no_sniff, HeaderValue::from_static("nosniff"));
     response
+}
+
+/// One pair as JSON. A key or value that is not UTF-8 travels as base64 under another name.
+#[derive(Serialize)]
+pub(super) struct KeyValueJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    version: i64,
+    create_revision: i64,
+    mod_revision: i64,
+    /// Digits in a text: JavaScript would round the number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+}
+
+/// As text if it is, else as base64.
+pub(super) fn textual(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64.encode(bytes))),
+    }
+}
+
+impl From<KeyValue> for KeyValueJson {
+    fn from(pair: KeyValue) -> Self {
+        let (key, key_base64) = textual(&pair.key);
+        let (value, value_base64) = textual(&pair.value);
+        Self {
+            key,
+            key_base64,
+            value,
+            value_base64,
+            version: pair.version,
+            create_revision: pair.create_revision.0,
+            mod_revision: pair.mod_revision.0,
+            lease: (pair.lease.0 != 0).then(|| pair.lease.0.to_string()),
+        }
+    }
 }

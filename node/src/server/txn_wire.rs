@@ -5,7 +5,7 @@
 //! here, with a bound of its own, and everything within is left to the library and its bound.
 //! Must not know: what a transaction does.
 
-use super::frame::undecodable;
+use super::protobuf::undecodable;
 use crate::kv::command::TXN_DEPTH_MAX;
 use crate::service::Status;
 use bytes::{Buf, Bytes};

@@ -4,7 +4,7 @@
 //! refused because it has already happened has succeeded. Decides nothing about the membership
 //! itself.
 
-use super::{Call, Service};
+use super::call::{Call, Service};
 use crate::member::{AdminError, Bootstrap, Join, MembershipView, Phase, Recover, RequestError};
 use crate::peer::MemberChange;
 

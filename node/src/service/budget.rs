@@ -96,7 +96,7 @@ impl Share {
         Bytes::from_owner(Counted { bytes, _held: held })
     }
 
-    fn nothing(self: &Arc<Self>) -> Held {
+    pub(crate) fn nothing(self: &Arc<Self>) -> Held {
         Held {
             share: Arc::clone(self),
             bytes: 0,
@@ -128,6 +128,22 @@ impl Held {
         taken.is_ok()
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn shrink(&mut self, bytes: usize) {
+        // Who waits looks again when told, so nothing that was not given back may tell them.
+        if bytes == 0 {
+            return;
+        }
+        self.bytes -= bytes;
+        self.share.held.fetch_sub(bytes, Ordering::Relaxed);
+        let budget = &self.share.budget;
+        budget.held.fetch_sub(bytes, Ordering::Relaxed);
+        budget.freed.notify_waiters();
+    }
+
     fn add(&mut self, bytes: usize) {
         self.share.budget.held.fetch_add(bytes, Ordering::Relaxed);
         self.share.held.fetch_add(bytes, Ordering::Relaxed);
@@ -137,14 +153,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // Who waits looks again when told, so nothing that was not given back may tell them.
-        if self.bytes == 0 {
-            return;
-        }
-        self.share.held.fetch_sub(self.bytes, Ordering::Relaxed);
-        let budget = &self.share.budget;
-        budget.held.fetch_sub(self.bytes, Ordering::Relaxed);
-        budget.freed.notify_waiters();
+        self.shrink(self.bytes);
     }
 }
 

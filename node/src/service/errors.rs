@@ -5,6 +5,7 @@
 //! Must not know: how an answer travels.
 
 use crate::kv;
+use crate::kv::auth::AuthError;
 use crate::member::{AdminError, RequestError};
 use std::borrow::Cow;
 
@@ -81,6 +82,19 @@ impl Status {
     }
 }
 
+/// As gRPC's Go library prints it, which is what etcd puts into the reason of a rejected watch.
+impl std::fmt::Display for Status {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "rpc error: code = {:?} desc = {}",
+            self.code, self.message
+        )
+    }
+}
+
+impl std::error::Error for Status {}
+
 macro_rules! table {
     ($($name:ident = $code:ident $text:literal, $doc:literal;)*) => {
         $(
@@ -127,7 +141,31 @@ table! {
     UNHEALTHY = Unavailable "etcdserver: unhealthy cluster", "Too few members are connected.";
     TIMEOUT_TRANSFER = Unknown "etcdserver: request timed out, leader transfer took too long", "The target did not take over.";
     DEADLINE_EXCEEDED = DeadlineExceeded "context deadline exceeded", "gRPC's own text for the client's deadline.";
+    LEASE_EXISTS = FailedPrecondition "etcdserver: lease already exists", "A grant with an ID in use.";
+    LEASE_TTL_TOO_LARGE = OutOfRange "etcdserver: too large lease TTL", "Beyond 9,000,000,000 s.";
+    USER_NAME_EMPTY = InvalidArgument "etcdserver: user name is empty", "Also a call without credentials.";
+    ROLE_NAME_EMPTY = InvalidArgument "etcdserver: role name is empty", "A role needs a name.";
+    AUTHENTICATION_FAILED = InvalidArgument "etcdserver: authentication failed, invalid user ID or password", "Does not say which.";
+    PERMISSION_NOT_GIVEN = InvalidArgument "etcdserver: permission not given", "A grant without one.";
+    INVALID_AUTH_CHANGE = InvalidArgument "etcdserver: invalid auth management", "Locks root out, or an empty interval.";
+    ROOT_USER_MISSING = FailedPrecondition "etcdserver: root user does not exist", "Auth cannot be enabled.";
+    ROOT_ROLE_MISSING = FailedPrecondition "etcdserver: root user does not have root role", "Auth cannot be enabled.";
+    USER_EXISTS = FailedPrecondition "etcdserver: user name already exists", "The name is taken.";
+    USER_NOT_FOUND = FailedPrecondition "etcdserver: user name not found", "An unknown user.";
+    ROLE_EXISTS = FailedPrecondition "etcdserver: role name already exists", "The name is taken.";
+    ROLE_NOT_FOUND = FailedPrecondition "etcdserver: role name not found", "An unknown role.";
+    ROLE_NOT_GRANTED = FailedPrecondition "etcdserver: role is not granted to the user", "Nothing to revoke.";
+    PERMISSION_NOT_GRANTED = FailedPrecondition "etcdserver: permission is not granted to the role", "None has exactly this interval.";
+    AUTH_NOT_ENABLED = FailedPrecondition "etcdserver: authentication is not enabled", "A login while auth is off.";
+    PERMISSION_DENIED = PermissionDenied "etcdserver: permission denied", "The user lacks a right.";
+    INVALID_TOKEN = Unauthenticated "etcdserver: invalid auth token", "Unknown, expired or void.";
 }
+
+/// The member starts, or installs a snapshot.
+pub const STATE_NOT_OPEN: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member is still opening its state",
+);
 
 impl From<kv::Error> for Status {
     fn from(error: kv::Error) -> Self {
@@ -142,6 +180,8 @@ impl From<kv::Error> for Status {
             kv::Error::Compacted { .. } => COMPACTED,
             kv::Error::FutureRevision { .. } => FUTURE_REVISION,
             kv::Error::LeaseNotFound => LEASE_NOT_FOUND,
+            kv::Error::LeaseExists => LEASE_EXISTS,
+            kv::Error::Auth(error) => (*error).into(),
             kv::Error::NoSpace => NO_SPACE,
             kv::Error::MemberIdExists => MEMBER_EXISTS,
             kv::Error::PeerUrlExists => PEER_URL_EXISTS,
@@ -157,6 +197,26 @@ impl From<kv::Error> for Status {
             }
             // Another member may well be able to.
             kv::Error::Unreadable(_) => Self::new(Code::Unavailable, format!("quorate: {error}")),
+        }
+    }
+}
+
+impl From<AuthError> for Status {
+    fn from(error: AuthError) -> Self {
+        match error {
+            AuthError::UserNameEmpty => USER_NAME_EMPTY,
+            AuthError::RoleNameEmpty => ROLE_NAME_EMPTY,
+            AuthError::InvalidChange => INVALID_AUTH_CHANGE,
+            AuthError::RootUserMissing => ROOT_USER_MISSING,
+            AuthError::RootRoleMissing => ROOT_ROLE_MISSING,
+            AuthError::UserExists => USER_EXISTS,
+            AuthError::UserNotFound => USER_NOT_FOUND,
+            AuthError::RoleExists => ROLE_EXISTS,
+            AuthError::RoleNotFound => ROLE_NOT_FOUND,
+            AuthError::RoleNotGranted => ROLE_NOT_GRANTED,
+            AuthError::PermissionNotGranted => PERMISSION_NOT_GRANTED,
+            AuthError::Denied => PERMISSION_DENIED,
+            AuthError::InvalidToken => INVALID_TOKEN,
         }
     }
 }
@@ -255,6 +315,24 @@ Unavailable etcdserver: request timed out, possibly due to connection lost
 Unavailable etcdserver: unhealthy cluster
 Unknown etcdserver: request timed out, leader transfer took too long
 DeadlineExceeded context deadline exceeded
+FailedPrecondition etcdserver: lease already exists
+OutOfRange etcdserver: too large lease TTL
+InvalidArgument etcdserver: user name is empty
+InvalidArgument etcdserver: role name is empty
+InvalidArgument etcdserver: authentication failed, invalid user ID or password
+InvalidArgument etcdserver: permission not given
+InvalidArgument etcdserver: invalid auth management
+FailedPrecondition etcdserver: root user does not exist
+FailedPrecondition etcdserver: root user does not have root role
+FailedPrecondition etcdserver: user name already exists
+FailedPrecondition etcdserver: user name not found
+FailedPrecondition etcdserver: role name already exists
+FailedPrecondition etcdserver: role name not found
+FailedPrecondition etcdserver: role is not granted to the user
+FailedPrecondition etcdserver: permission is not granted to the role
+FailedPrecondition etcdserver: authentication is not enabled
+PermissionDenied etcdserver: permission denied
+Unauthenticated etcdserver: invalid auth token
 ";
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! A node without a cluster is alive and never ready: it waits for the admin service.
 
-use super::Service;
+use super::call::Service;
 use crate::env::within;
 use crate::member::{Phase, RequestError, Role};
 use std::time::Duration;

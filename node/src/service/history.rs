@@ -1,14 +1,20 @@
 //! Quorate's History service: when revisions were made, and by whom.
 
-use super::permissions::ServedBy;
-use super::{Call, Status, errors};
-use crate::kv::{KeyChange, Revision};
+use super::call::Call;
+use super::errors::{self, Status};
+use super::permissions::Asked;
+use crate::kv::{Interval, KeyChange, Revision};
 use bytes::Bytes;
 
 impl Call<'_> {
+    /// What this member takes for the time, ms since 1970.
+    pub fn unix_ms(self) -> u64 {
+        self.client.service.unix_ms()
+    }
+
     /// The revision that was the newest when the second began that a moment is in, ms since 1970.
     pub async fn revision_at(self, unix_ms: u64) -> Result<Revision, Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::RevisionAt).await?;
         let service = &self.client.service;
         service.handle.read_barrier().await?;
         Ok(service.reader()?.revision_at(unix_ms))
@@ -16,13 +22,12 @@ impl Call<'_> {
 
     /// The last changes of a key, the newest first; at most `limit`.
     pub async fn changes(self, key: Bytes, limit: usize) -> Result<Vec<KeyChange>, Status> {
-        let _room = self.enter(ServedBy::Voters)?;
-        let service = &self.client.service;
+        let interval = Interval::Key(key.clone());
+        let _room = self.enter(Asked::Changes(&interval)).await?;
         if key.is_empty() {
             return Err(errors::KEY_NOT_PROVIDED);
         }
-        service.handle.read_barrier().await?;
-        let reader = service.reader()?;
+        let reader = self.client.fresh_reader(Asked::Changes(&interval)).await?;
         // Each change is read from disk.
         let changes = move || Ok(reader.history(&key, limit)?);
         self.client.away(changes).await

@@ -4,9 +4,10 @@
 //! quota, fields, and whatever the member or the state machine refuses.
 
 use super::budget::{Held, SMALL_BYTES};
+use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
-use super::permissions::ServedBy;
-use super::{Call, Client, Service, Shortage};
+use super::maintenance::Shortage;
+use super::permissions::Asked;
 use crate::kv::{
     Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult, RangeRequest,
     RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight, quota, validate,
@@ -35,12 +36,7 @@ impl Call<'_> {
         request: RangeRequest,
         make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let served_by = if request.serializable {
-            ServedBy::Members
-        } else {
-            ServedBy::Voters
-        };
-        let _room = self.enter(served_by)?;
+        let _room = self.enter(Asked::Range(&request)).await?;
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = range(self.client, request, make).await;
@@ -49,7 +45,7 @@ impl Call<'_> {
     }
 
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::Put(&put)).await?;
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = write_put(self.client, put).await;
@@ -61,7 +57,7 @@ impl Call<'_> {
         self,
         delete: DeleteRange,
     ) -> Result<(Revision, DeleteRangeResult), Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::DeleteRange(&delete)).await?;
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = write_delete(self.client, delete).await;
@@ -71,7 +67,7 @@ impl Call<'_> {
 
     /// Runs a transaction: without the log when it only reads.
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::Txn(&txn)).await?;
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         count_ops(service, &txn);
@@ -90,7 +86,7 @@ impl Call<'_> {
     /// Forgets old revisions; with `physical` it also waits until this member has done it. Returns
     /// the store's revision.
     pub async fn compact(self, compact: Compact) -> Result<Revision, Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::Compact).await?;
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
         let started_ns = service.clock.monotonic_ns();
@@ -119,7 +115,7 @@ async fn range<T: Send + 'static>(
     if !request.serializable {
         service.handle.read_barrier().await?;
     }
-    let reader = service.reader()?;
+    let reader = client.reader(Asked::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() {
@@ -184,7 +180,7 @@ async fn read_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), St
     if !txn.is_serializable() {
         service.handle.read_barrier().await?;
     }
-    let reader = service.reader()?;
+    let reader = client.reader(Asked::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     let mut room = room(client, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
@@ -257,16 +253,18 @@ async fn answer<T: Send + 'static>(
     Ok(answer)
 }
 
-async fn propose(client: &Client, op: Op) -> Result<(Revision, Response), Status> {
+pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Response), Status> {
     let handle = &client.service.handle;
-    let applied = handle.propose_as(client.author(), op).await?;
+    let applied = handle
+        .propose_as(client.author(), client.credentials.clone(), op)
+        .await?;
     Ok((applied.revision, applied.result?))
 }
 
 impl Service {
     /// Refuses what would take the history to its quota, or what adds to a disk that is nearly
     /// full.
-    fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
+    pub(super) fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
         if self.shortage_for(cost_bytes).is_none() {
             return Ok(());
         }
@@ -335,7 +333,7 @@ fn count_ops(service: &Service, txn: &Txn) {
 
 /// The state machine answers each kind of command with its own kind of response; anything else is
 /// a defect, and the client learns that something happened.
-fn mismatch(got: &impl std::fmt::Debug) -> Status {
+pub(super) fn mismatch(got: &impl std::fmt::Debug) -> Status {
     Status::new(
         Code::Internal,
         format!("quorate: unexpected answer of the state machine: {got:?}"),

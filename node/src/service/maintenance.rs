@@ -1,7 +1,8 @@
 //! etcd's Maintenance service, as far as this version has it.
 
-use super::permissions::ServedBy;
-use super::{Call, Code, Service, Status};
+use super::call::{Call, Service};
+use super::errors::{Code, Status};
+use super::permissions::Asked;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use crate::env::Space;
 use crate::kv::{HashKv, Revision};
@@ -52,7 +53,7 @@ impl Standing {
         if phase != Phase::Joined {
             errors.push(format!("quorate: this node is {}", phase.as_str()));
         } else if self.stored.is_none() {
-            errors.push("quorate: this member is still opening its state".to_owned());
+            errors.push(super::errors::STATE_NOT_OPEN.message.into_owned());
         }
         errors.extend(self.shortage.map(|shortage| shortage.to_string()));
         errors
@@ -90,15 +91,21 @@ impl Service {
 
 impl Call<'_> {
     /// Where this member stands; answered in every phase.
-    pub fn status(self) -> Result<Standing, Status> {
-        let _room = self.enter(ServedBy::Nodes)?;
+    pub async fn status(self) -> Result<Standing, Status> {
+        let _room = self.enter(Asked::Status).await?;
         Ok(self.client.service.standing())
     }
 
     /// Waits until this member knows of every alarm raised so far, and returns the store's
     /// revision. There are no alarms in this version, so nothing can be disarmed either.
-    pub async fn alarm(self, raise: bool) -> Result<Revision, Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+    pub async fn alarm(self, changes: bool, raise: bool) -> Result<Revision, Status> {
+        let _room = self
+            .enter(if changes {
+                Asked::Maintenance
+            } else {
+                Asked::Alarms
+            })
+            .await?;
         if raise {
             return Err(Status::new(
                 Code::Unimplemented,
@@ -111,14 +118,14 @@ impl Call<'_> {
     }
 
     /// Answers at once: space is reclaimed in the background, all the time.
-    pub fn defragment(self) -> Result<(), Status> {
-        self.enter(ServedBy::Voters).map(|_| ())
+    pub async fn defragment(self) -> Result<(), Status> {
+        self.enter(Asked::Maintenance).await.map(|_| ())
     }
 
     /// Hashes the stored versions up to a revision, for members to be compared. Returns the store's
     /// revision with it.
     pub async fn hash_kv(self, revision: Revision) -> Result<(Revision, HashKv), Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::Maintenance).await?;
         let reader = self.client.service.reader()?;
         // It visits every key.
         let hash = move || {
@@ -129,7 +136,7 @@ impl Call<'_> {
     }
 
     pub async fn move_leader(self, to: u64) -> Result<(), Status> {
-        let _room = self.enter(ServedBy::Voters)?;
+        let _room = self.enter(Asked::Maintenance).await?;
         let handle = &self.client.service.handle;
         handle.transfer_leader(Some(to)).await?;
         Ok(())

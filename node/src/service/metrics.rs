@@ -1,6 +1,7 @@
 //! What is counted about requests, and the gauges that are a picture of the state.
 
-use super::{Service, Standing};
+use super::call::Service;
+use super::maintenance::Standing;
 use crate::member::Role;
 use crate::metrics::{RequestTimer, ServerMetrics};
 
@@ -30,6 +31,16 @@ impl Service {
     pub fn render_metrics(&self) -> String {
         picture(self, &self.standing());
         volume(self);
+        let of = &self.metrics.server;
+        let gauges = [
+            &of.watch_streams,
+            &of.watchers,
+            &of.slow_watchers,
+            &of.pending_events,
+        ];
+        for (gauge, count) in gauges.into_iter().zip(self.hub.lock().counts()) {
+            gauge.set(signed(count as u64));
+        }
         self.metrics.render()
     }
 }

@@ -6,281 +6,47 @@
 //! the core need anyway: etcd's messages are turned into them at the edge, and there is no third
 //! shape of a request.
 //!
-//! Reading order: this file, `kv`, `cluster`, `maintenance`, `history`, `health`, `admin`; then
-//! `errors`, `overload`, `budget`. Must not know: messages, frames, HTTP, Raft, disks, and no time
-//! but that of `env::Clock`.
+//! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
+//! `history`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//! Must not know: messages, frames, HTTP, Raft, disks, and no time but that of `env::Clock`.
 
 mod admin;
+mod auth;
 pub(crate) mod budget;
+mod call;
 mod cluster;
+mod dispatcher;
+mod election;
 pub mod errors;
 mod health;
 mod history;
 mod kv;
+mod lease;
 mod maintenance;
 mod metrics;
 mod overload;
 mod permissions;
+mod range_stream;
+mod watch;
+mod watchers;
 
 pub use admin::Changed;
+pub use auth::Password;
+pub(crate) use call::LONG_ANSWER_THREADS_MAX;
+pub use call::{ApiVersion, Call, Client, Config, Service, Terms};
+pub use election::Claim;
 pub use errors::{Code, Status};
 pub use health::{Check, Probe};
+pub use lease::TimeToLive;
 pub use maintenance::{Shortage, Standing};
-pub use overload::{INFLIGHT_REQUESTS_MAX, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX};
+pub use overload::{
+    INFLIGHT_REQUESTS_MAX, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX,
+};
+pub use range_stream::Pages;
+pub use watch::WatchStream;
+pub use watchers::types::{News, SharedEvent, Watch, WatchResponse};
 
 pub use crate::member::{
     AdminError, Bootstrap, Join, Member, MemberStatus, MembershipView, Phase, Recover,
     RequestError, Role,
 };
-
-use crate::config::NodeConfig;
-use crate::env::threads::offload;
-use crate::env::{Clock, within};
-use crate::kv::{Caller, Reader};
-use crate::member::Handle;
-use crate::metrics::Metrics;
-use crate::settings::Settings;
-use budget::Share;
-use metrics::Timers;
-use overload::Admission;
-use prometheus::IntCounter;
-use std::future::Future;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
-use tokio::sync::Semaphore;
-
-/// Threads for answers that are long to make (large lists, hashes), per serving thread.
-pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
-
-/// Long answers of one client that are made at once. Half of the threads for them, so that no
-/// client has them all and each that waits has its turn soon.
-const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
-
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Which life of the cluster this node is told to take part in; 0: that of its directory.
-    pub epoch: u64,
-    pub max_txn_ops: usize,
-    pub history_authors: bool,
-    /// A peer that was silent for longer counts as unhealthy, ms.
-    pub contact_ms_max: u64,
-    /// Usually [`RECEIVED_BYTES_MAX`]; small in tests.
-    pub received_bytes_max: usize,
-    /// Usually [`UNSENT_BYTES_MAX`]; small in tests.
-    pub unsent_bytes_max: usize,
-}
-
-impl Config {
-    pub fn of(node: &NodeConfig) -> Self {
-        Self {
-            epoch: node.epoch,
-            max_txn_ops: node.max_txn_ops,
-            history_authors: node.history_authors,
-            contact_ms_max: 2 * node.election_ms,
-            received_bytes_max: RECEIVED_BYTES_MAX,
-            unsent_bytes_max: UNSENT_BYTES_MAX,
-        }
-    }
-}
-
-pub struct Service {
-    config: Config,
-    handle: Handle,
-    clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
-    settings: Arc<Settings>,
-    admission: Admission,
-    timers: Timers,
-    /// What the smallest write would have added that was refused for want of room, and would be
-    /// again; `u64::MAX` for none.
-    refused_bytes: AtomicU64,
-    /// Calls by the API that their clients were made for, in the order of [`ApiVersion::LABELS`].
-    api_versions: [IntCounter; ApiVersion::LABELS.len()],
-}
-
-impl Service {
-    pub fn new(
-        config: Config,
-        handle: Handle,
-        clock: Arc<dyn Clock>,
-        metrics: Arc<Metrics>,
-        settings: Arc<Settings>,
-    ) -> Arc<Self> {
-        let requests = &metrics.server.client_requests;
-        Arc::new(Self {
-            admission: Admission::new(config.received_bytes_max, config.unsent_bytes_max, &clock),
-            timers: Timers::new(&metrics.server),
-            api_versions: ApiVersion::LABELS
-                .map(|label| requests.with_label_values(&["unary", label])),
-            refused_bytes: AtomicU64::new(u64::MAX),
-            config,
-            handle,
-            clock,
-            metrics,
-            settings,
-        })
-    }
-
-    pub fn client(self: &Arc<Self>, caller: Caller) -> Client {
-        Client {
-            service: Arc::clone(self),
-            caller,
-            received: Share::new(&self.admission.received),
-            unsent: Share::new(&self.admission.unsent),
-            long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
-        }
-    }
-
-    pub fn member(&self) -> Arc<MemberStatus> {
-        self.handle.status()
-    }
-
-    /// Sees to the requests of this thread between its tasks; see [`Handle::run_turns`].
-    pub(crate) async fn run_turns(&self) {
-        self.handle.run_turns().await;
-    }
-
-    pub fn unix_ms(&self) -> u64 {
-        self.clock.unix_ms()
-    }
-
-    pub(crate) fn metrics(&self) -> &Arc<Metrics> {
-        &self.metrics
-    }
-
-    pub(crate) fn settings(&self) -> &Arc<Settings> {
-        &self.settings
-    }
-
-    /// Gives a call so much time. What was proposed may happen all the same.
-    pub async fn within<T>(
-        &self,
-        time: Duration,
-        call: impl Future<Output = Result<T, Status>>,
-    ) -> Result<T, Status> {
-        let answer = within(&*self.clock, time, call).await;
-        answer.unwrap_or(Err(errors::DEADLINE_EXCEEDED))
-    }
-
-    fn reader(&self) -> Result<Arc<Reader>, Status> {
-        let reader = self.handle.reader();
-        reader.ok_or_else(|| self.phase_error(&self.handle.status()).into())
-    }
-
-    /// Why a member that stands so serves nothing.
-    fn phase_error(&self, member: &MemberStatus) -> RequestError {
-        match member.phase {
-            Phase::Unjoined => RequestError::Unjoined,
-            Phase::Repairing => RequestError::Repairing,
-            Phase::Doubted => RequestError::Doubted,
-            Phase::Stale => RequestError::Stale,
-            Phase::Fenced => RequestError::Fenced {
-                epoch: member.epoch,
-                told: self.config.epoch,
-            },
-            Phase::Removed => RequestError::Removed,
-            // A member without a state to read yet: it is still being restored.
-            Phase::Joined => RequestError::NoLeader,
-            Phase::Stopping => RequestError::Stopped,
-        }
-    }
-}
-
-/// A caller, with its share of what this member can hold for all. There is one per connection.
-#[derive(Clone)]
-pub struct Client {
-    service: Arc<Service>,
-    caller: Caller,
-    /// What is here of its requests.
-    pub(crate) received: Arc<Share>,
-    /// Answers that it has not taken.
-    pub(crate) unsent: Arc<Share>,
-    long_answers: Arc<Semaphore>,
-}
-
-impl Client {
-    /// Who makes the calls.
-    pub fn caller(&self) -> &Caller {
-        &self.caller
-    }
-
-    /// Who is remembered as the one who changed something.
-    fn author(&self) -> &Caller {
-        if self.service.config.history_authors {
-            &self.caller
-        } else {
-            &Caller::UNKNOWN
-        }
-    }
-
-    /// Begins a call.
-    pub fn call(&self, terms: Terms) -> Call<'_> {
-        Call {
-            client: self,
-            terms,
-        }
-    }
-
-    /// Does long work away from the threads that serve, in turn with other clients.
-    pub(crate) async fn away<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
-    ) -> Result<T, Status> {
-        let turn = Arc::clone(&self.long_answers).acquire_owned().await;
-        let done = offload(move || {
-            // Kept to the end of the work, even if the client no longer waits for it.
-            let _turn = turn;
-            work()
-        });
-        // The runtime is shutting down; a panic stops the process.
-        done.await.unwrap_or(Err(errors::STOPPED))
-    }
-}
-
-/// What a call says about itself, beside what it asks.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Terms {
-    /// The API that the client was made for.
-    pub api_version: ApiVersion,
-    /// Refuse it while nobody is known to lead, even if this member could answer alone (etcd's
-    /// `hasleader`).
-    pub needs_leader: bool,
-    /// Bytes it came in, unless they have been counted.
-    pub bytes: usize,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ApiVersion {
-    /// There is nothing to say it with; not counted.
-    #[default]
-    Absent,
-    Labelled(usize),
-    Malformed,
-}
-
-impl ApiVersion {
-    /// Every text that is not known is one label, so that clients cannot make up new series.
-    const LABELS: [&str; 6] = ["3.7", "3.6", "3.5", "3.4", "other", "unknown"];
-    const OTHER: usize = 4;
-    const UNNAMED: usize = 5;
-
-    pub fn read(claimed: Option<&[u8]>) -> Self {
-        let Some(claimed) = claimed else {
-            return Self::Labelled(Self::UNNAMED);
-        };
-        let Ok(text) = std::str::from_utf8(claimed) else {
-            return Self::Malformed;
-        };
-        let known = Self::LABELS[..Self::OTHER].iter();
-        let at = known.clone().position(|label| *label == text);
-        Self::Labelled(at.unwrap_or(Self::OTHER))
-    }
-}
-
-/// One call; its methods are what can be asked, in the file of each service.
-#[derive(Clone, Copy)]
-pub struct Call<'a> {
-    client: &'a Client,
-    terms: Terms,
-}

@@ -3,6 +3,7 @@
 //! Must not know: what a request asks.
 
 use super::budget::Budget;
+use super::call::Config;
 use super::errors::{self, Status};
 use crate::env::Clock;
 use std::sync::Arc;
@@ -22,6 +23,9 @@ pub const RECEIVED_BYTES_MAX: usize = 256 << 20;
 /// Bytes of answers that clients have not taken yet, and of those being made.
 pub const UNSENT_BYTES_MAX: usize = 256 << 20;
 
+/// Bytes of watchers, and of the events that wait for them.
+pub const WATCHING_BYTES_MAX: usize = 512 << 20;
+
 pub(super) struct Admission {
     requests: AtomicUsize,
     bytes: AtomicUsize,
@@ -29,6 +33,7 @@ pub(super) struct Admission {
     pub(super) received: Arc<Budget>,
     /// Answers that are not small.
     pub(super) unsent: Arc<Budget>,
+    pub(super) watching: Arc<Budget>,
 }
 
 /// Room for one request; dropping it gives the room back.
@@ -38,16 +43,13 @@ pub(super) struct Admitted<'a> {
 }
 
 impl Admission {
-    pub(super) fn new(
-        received_bytes_max: usize,
-        unsent_bytes_max: usize,
-        clock: &Arc<dyn Clock>,
-    ) -> Self {
+    pub(super) fn new(config: &Config, clock: &Arc<dyn Clock>) -> Self {
         Self {
             requests: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
-            received: Budget::new(received_bytes_max, Arc::clone(clock)),
-            unsent: Budget::new(unsent_bytes_max, Arc::clone(clock)),
+            received: Budget::new(config.received_bytes_max, Arc::clone(clock)),
+            watching: Budget::new(config.watching_bytes_max, Arc::clone(clock)),
+            unsent: Budget::new(config.unsent_bytes_max, Arc::clone(clock)),
         }
     }
 
@@ -91,7 +93,8 @@ mod tests {
     #[test]
     fn what_does_not_fit_is_refused_and_room_comes_back() {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let admission = Admission::new(RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, &clock);
+        let config = Config::of(&crate::config::NodeConfig::managed("solo", "unused"));
+        let admission = Admission::new(&config, &clock);
         let first = admission.enter(INFLIGHT_BYTES_MAX - 1).unwrap();
         assert_eq!(admission.enter(2).err(), Some(errors::TOO_MANY_REQUESTS));
         assert_eq!(admission.inflight(), (1, INFLIGHT_BYTES_MAX - 1));

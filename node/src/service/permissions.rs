@@ -1,24 +1,162 @@
 //! Who is let in: what a caller may do is decided here, before anything is read or proposed.
-//!
-//! Must not know: what the call asks for.
 
+use super::call::{ApiVersion, Call, Client};
+use super::errors;
 use super::errors::Status;
 use super::overload::Admitted;
-use super::{ApiVersion, Call, errors};
+use crate::kv::{Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Txn};
 use crate::member::{Phase, Role};
+use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ServedBy {
+enum ServedBy {
     /// Every node, whatever has become of it.
     Nodes,
     Members,
     Voters,
 }
 
+/// Every call, with what decides about it. None gets in without being one of these.
+#[derive(Clone, Copy)]
+pub(super) enum Asked<'a> {
+    Range(&'a RangeRequest),
+    Put(&'a Put),
+    DeleteRange(&'a DeleteRange),
+    Txn(&'a Txn),
+    Compact,
+    Watch(&'a Interval),
+    Changes(&'a Interval),
+    RevisionAt,
+    Grant,
+    Revoke(LeaseId),
+    KeepAlive(LeaseId),
+    TimeToLive {
+        id: LeaseId,
+        with_keys: bool,
+    },
+    Leases,
+    MemberList,
+    MemberChange,
+    Status,
+    Alarms,
+    /// Changing alarms, defragmenting, hashing, moving the leader.
+    Maintenance,
+    Authenticate,
+    /// Needs no token, but one that is sent must be good.
+    AuthStatus {
+        has_token: bool,
+    },
+    User(&'a str),
+    Role(&'a str),
+    /// Changing users and roles, listing them, switching auth on and off.
+    AuthManagement,
+}
+
+impl<'a> Asked<'a> {
+    fn access(self) -> Access<'a> {
+        match self {
+            Self::Authenticate | Self::AuthStatus { has_token: false } => Access::Anybody,
+            Self::Range(range) => Access::Read(&range.interval),
+            Self::Watch(interval) | Self::Changes(interval) => Access::Read(interval),
+            Self::Put(put) => Access::Put(put),
+            Self::DeleteRange(delete) => Access::Delete(delete),
+            Self::Txn(txn) => Access::Txn(txn),
+            Self::Revoke(id) | Self::KeepAlive(id) => Access::WriteLease(id),
+            Self::TimeToLive { id, with_keys } if with_keys => Access::ReadLease(id),
+            Self::Leases => Access::ReadAllLeases,
+            Self::User(name) => Access::User(name),
+            Self::Role(name) => Access::Role(name),
+            Self::TimeToLive { .. }
+            | Self::AuthStatus { has_token: true }
+            | Self::Grant
+            | Self::RevisionAt
+            | Self::MemberList
+            | Self::Status
+            | Self::Alarms => Access::AnyUser,
+            Self::Compact | Self::MemberChange | Self::Maintenance | Self::AuthManagement => {
+                Access::Root
+            }
+        }
+    }
+
+    fn served_by(self) -> ServedBy {
+        match self {
+            Self::Status => ServedBy::Nodes,
+            Self::Range(range) if range.serializable => ServedBy::Members,
+            _ => ServedBy::Voters,
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn authorize(&self, reader: &Reader, asked: Asked<'_>) -> Result<(), Status> {
+        if self.caller.identity == Identity::Node {
+            return Ok(());
+        }
+        let allowed = reader.authorize(self.credentials.as_ref(), asked.access());
+        allowed.map_err(|error| {
+            if self.has_bad_token {
+                errors::INVALID_TOKEN
+            } else {
+                error.into()
+            }
+        })
+    }
+
+    /// The state to read from, once it says that the caller may.
+    pub(super) fn reader(&self, asked: Asked<'_>) -> Result<Arc<Reader>, Status> {
+        let reader = self.service.reader()?;
+        self.authorize(&reader, asked)?;
+        Ok(reader)
+    }
+
+    /// The same with everything in it that was acknowledged before this call.
+    pub(super) async fn fresh_reader(&self, asked: Asked<'_>) -> Result<Arc<Reader>, Status> {
+        self.service.handle.read_barrier().await?;
+        self.reader(asked)
+    }
+
+    /// Refuses what the caller may not do. This member may lag, so it catches up before it says no.
+    pub(super) async fn permit(&self, asked: Asked<'_>) -> Result<(), Status> {
+        let check = || {
+            self.service
+                .handle
+                .reader()
+                .map(|reader| self.authorize(&reader, asked))
+        };
+        match (check(), asked) {
+            (Some(Ok(())), _) => Ok(()),
+            // A node without a state may say so.
+            (None, Asked::Status) => Ok(()),
+            // These are checked again when they read, or are applied.
+            (None, Asked::Range(_) | Asked::Put(_) | Asked::DeleteRange(_) | Asked::Txn(_)) => {
+                Ok(())
+            }
+            _ => {
+                // Without a quorum, what is known here decides.
+                let _ = self.service.handle.read_barrier().await;
+                check().unwrap_or(Err(errors::STATE_NOT_OPEN))
+            }
+        }
+    }
+}
+
 impl<'a> Call<'a> {
-    /// Lets the call in, or refuses it: phase, learner, version, leader, overload, in etcd's order,
-    /// because clients see the first refusal only. Every call of etcd's API begins here.
-    pub(super) fn enter(self, served_by: ServedBy) -> Result<Admitted<'a>, Status> {
+    /// Lets the call in, or refuses it. Every call of etcd's API begins here.
+    pub(super) async fn enter(self, asked: Asked<'_>) -> Result<Admitted<'a>, Status> {
+        let room = self.admit(asked.served_by())?;
+        self.client.permit(asked).await?;
+        Ok(room)
+    }
+
+    /// Lets a stream begin. Each request on it is permitted by itself.
+    pub(super) fn enter_stream(self) -> Result<(), Status> {
+        self.admit(ServedBy::Voters).map(drop)
+    }
+
+    /// Phase, learner, version, leader, overload: in etcd's order, as clients see one refusal only.
+    fn admit(self, served_by: ServedBy) -> Result<Admitted<'a>, Status> {
         let service = &*self.client.service;
         let member = service.handle.status();
         let is_serving = matches!(member.phase, Phase::Joined | Phase::Stopping);
@@ -37,5 +175,30 @@ impl<'a> Call<'a> {
             return Err(errors::NO_LEADER);
         }
         service.admission.enter(self.terms.bytes)
+    }
+
+    /// Lets a stream begin. Returns what ends one that needs a leader: three election timeouts
+    /// without any, as in etcd.
+    pub fn open_stream(self) -> Result<impl Future<Output = Status> + Send + use<>, Status> {
+        self.enter_stream()?;
+        let (service, needs_leader) = (Arc::clone(&self.client.service), self.terms.needs_leader);
+        Ok(async move {
+            if !needs_leader {
+                return std::future::pending().await;
+            }
+            let mut leaderless = 0;
+            while leaderless < 3 {
+                service
+                    .clock
+                    .timer(Duration::from_millis(service.config.election_ms))
+                    .await;
+                leaderless = if service.member().leader == 0 {
+                    leaderless + 1
+                } else {
+                    0
+                };
+            }
+            errors::NO_LEADER
+        })
     }
 }

@@ -6,11 +6,12 @@ use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::hello::check_urls;
 use crate::codec::{Codec, DecodeError, Reader, codec};
 use crate::peer::{
-    CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerLife, PeerMessage, PeerStart,
+    CallRefusal, ForwardRefusal, LeaseQuestion, MemberChange, MemberRequest, PeerLife, PeerMessage,
+    PeerStart,
 };
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 are in [`PeerMessage`]'s, 11 to 15
-/// in those of `SnapshotMessage`.
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 18 are in [`PeerMessage`]'s,
+/// 11 to 15 in those of `SnapshotMessage`.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
     pub const HELLO_REPLY: u8 = 2;
@@ -27,6 +28,8 @@ codec! {
         8 = Ping { sent_ns },
         9 = Pong { sent_ns },
         16 = HistoryWanted { at_least },
+        17 = Leases { term, call, questions },
+        18 = LeasesReply { call, answers },
     }
 
     enum ForwardRefusal {
@@ -59,6 +62,7 @@ codec! {
         13 = MemberIdRemoved,
     }
 
+    struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
     struct PeerLife { directory, start }
     struct PeerStart { incarnation, boot_nonce, seal }

@@ -13,8 +13,8 @@ use quorate_node::internals::env::Rng;
 use quorate_node::internals::env::sim::Tape;
 use quorate_node::internals::env::threads::sleep;
 use quorate_node::internals::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Interval, Put, RangeRequest, RangeResult,
-    Revision, Txn, TxnOp,
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue, Put, RangeRequest,
+    RangeResult, Revision, Txn, TxnOp,
 };
 use quorate_node::internals::service::{self, Code, Status, errors};
 use std::sync::Arc;
@@ -169,7 +169,7 @@ pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
 }
 
 /// What a failure says about whether anything has happened.
-fn failure(error: &Status) -> Answer {
+pub fn failure(error: &Status) -> Answer {
     let is_open = matches!(
         error.code,
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Internal
@@ -242,19 +242,21 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
 }
 
 fn read(result: &RangeResult) -> Answer {
-    let entries = result.kvs.iter().map(|kv| {
-        let entry = Entry {
-            value: unpadded(&kv.value),
-            created: kv.create_revision.0,
-            modified: kv.mod_revision.0,
-            version: kv.version,
-        };
-        (text(&kv.key), entry)
-    });
+    let entries = result.kvs.iter().map(entry);
     Answer::Read {
         revision: result.revision.0,
         state: entries.collect(),
     }
+}
+
+pub fn entry(kv: &KeyValue) -> (String, Entry) {
+    let entry = Entry {
+        value: unpadded(&kv.value),
+        created: kv.create_revision.0,
+        modified: kv.mod_revision.0,
+        version: kv.version,
+    };
+    (text(&kv.key), entry)
 }
 
 /// Writes one key, or several at once.
@@ -281,7 +283,7 @@ async fn write(
     Ok(call.txn(txn).await?.0)
 }
 
-fn put(key: String, value: &str) -> Put {
+pub fn put(key: String, value: &str) -> Put {
     Put {
         key: key.into(),
         value: padded(value).into(),
@@ -289,7 +291,7 @@ fn put(key: String, value: &str) -> Put {
     }
 }
 
-fn interval(key: Option<String>) -> Interval {
+pub fn interval(key: Option<String>) -> Interval {
     key.map_or(ALL, |key| Interval::Key(key.into()))
 }
 

@@ -19,6 +19,7 @@ use quorate_node::internals::env::locks::Mutex;
 use quorate_node::internals::env::sim::{Image, Latency, SimDisk, Tape};
 use quorate_node::internals::env::threads::{wait, wait_for};
 use quorate_node::internals::env::{Clock, Environment, Rng};
+use quorate_node::internals::kv::Reader;
 use quorate_node::internals::service::{Config, MemberStatus, Phase, Service};
 use quorate_node::internals::transport::{Dialer, PeerPort};
 use quorate_node::internals::{Handle, LifeError, Metrics, Running, Settings};
@@ -206,9 +207,15 @@ impl Machine {
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
             service: Service::new(
-                Config::of(config),
+                // So that watchers fall behind, and hear of progress, within a history.
+                Config {
+                    watching_bytes_max: 16 << 10 << (seed % 8),
+                    watch_progress_ms: 300,
+                    ..Config::of(config)
+                },
                 running.handle(),
                 clock,
+                Box::new(Tape::new(!seed)),
                 metrics,
                 settings,
             ),
@@ -369,6 +376,10 @@ impl Machine {
         Some(self.node()?.handle.status())
     }
 
+    pub fn reader(&self) -> Option<Arc<Reader>> {
+        self.node()?.handle.reader()
+    }
+
     pub fn phase(&self) -> Option<Phase> {
         self.status().map(|status| status.phase)
     }
@@ -378,7 +389,7 @@ impl Machine {
         if self.phase()? == Phase::Repairing {
             return Some("its log or its state".to_owned());
         }
-        self.node()?.handle.reader()?.damage()
+        self.reader()?.damage()
     }
 
     fn is_harmed(&self) -> bool {

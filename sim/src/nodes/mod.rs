@@ -12,7 +12,9 @@ mod crash_states;
 mod damage;
 mod disk;
 mod faults;
+mod guarantees;
 mod history;
+mod holders;
 mod kubernetes;
 mod machine;
 mod network;
@@ -21,6 +23,7 @@ mod options;
 mod revisions;
 mod threads;
 mod traps;
+mod watchers;
 mod world;
 
 pub use options::Options;
@@ -57,6 +60,10 @@ pub struct Summary {
     pub calls: u64,
     /// Revisions that they have made.
     pub revisions: u64,
+    /// What watchers were told.
+    pub watch_responses: u64,
+    /// Grants and keep-alives that were acknowledged.
+    pub lease_promises: u64,
     /// Faults of machines and network.
     pub faults: u64,
     /// States of a disk after a power loss that were recovered beside the history.
@@ -71,6 +78,8 @@ impl Total for Summary {
         self.seconds += other.seconds;
         self.calls += other.calls;
         self.revisions += other.revisions;
+        self.watch_responses += other.watch_responses;
+        self.lease_promises += other.lease_promises;
         self.faults += other.faults;
         self.crash_states += other.crash_states;
         self.passes += other.passes;
@@ -115,6 +124,8 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     faults::start(world);
     clients::start(world);
     world.spawn(revisions::follow);
+    (0..world.options.watchers).for_each(|_| world.spawn(watchers::run));
+    (0..world.options.holders).for_each(|_| world.spawn(holders::run));
     world.run_for(10 * world.options.ticks)?;
 
     world.enter(Stage::Healing);
@@ -128,17 +139,23 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
             Some(kubernetes) => kubernetes.has_converged()?,
             None => admin::has_settled(world)?,
         }
+        holders::have_ended(world)?;
         let mut machines = world.members().into_iter().map(|(_, machine)| machine);
         machines.try_for_each(|machine| serves(world, &machine))
     })?;
 
     let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
     history::judge(&calls, &revisions)?;
+    let watched = world.watched.lock();
+    watched
+        .iter()
+        .try_for_each(|it| guarantees::judge(it, &revisions, &world.compactions.lock()))?;
     Ok(Summary {
         hash: world.threads.hash(),
         seconds: world.now_ms() / 1000,
         calls: calls.len() as u64,
         revisions: revisions.len() as u64,
+        watch_responses: watched.iter().map(|it| it.heard.len() as u64).sum(),
         ..*world.summary.lock()
     })
 }
@@ -170,6 +187,9 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
                 format!("{name} cannot read revision {} of {revision}", copied + 1)
             })?;
         }
+    }
+    if world.options.watchers > 0 {
+        watchers::catches_up(world, machine)?;
     }
     if !machine.may_be_damaged() {
         return Ok(());

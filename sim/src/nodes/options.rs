@@ -58,6 +58,10 @@ pub struct Options {
     pub starvation: bool,
     /// Whether leaders are asked which members may stop.
     pub stop_questions: bool,
+    /// Clients that watch.
+    pub watchers: u64,
+    /// Clients that hold leases.
+    pub holders: u64,
     /// Whether the operator runs the cluster. The next four need it.
     pub operator: bool,
     /// Of a thousand of its effects, those that fail, or whose answer is lost.
@@ -94,6 +98,8 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator": operator = false;
     "crash-states": crash_states = false;
     "stop-questions": stop_questions = false;
+    "watchers": watchers = 0;
+    "leases": holders = 0;
     "traps": traps = false;
     "starvation": starvation = false;
     "data-loss": data_loss = 0;
@@ -119,6 +125,9 @@ const KINDS: &[Kind<Options>] = kinds! {
 
 /// The operator runs the clusters of the seeds that are multiples of this; they take longest.
 const OPERATOR_EVERY: u64 = 25;
+
+/// Earlier seeds have neither watchers nor leases, and so keep the histories that are on record.
+const FIRST_WATCHED_SEED: u64 = 100_001;
 
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -156,6 +165,8 @@ impl Mixture for Options {
             blackouts_ms: maybe(tape, 150, &[30_000]),
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
+            watchers: 0,
+            holders: 0,
             traps: false,
             starvation: false,
             stop_questions: false,
@@ -190,6 +201,10 @@ impl Mixture for Options {
         options.traps = tape.chance(120) && !options.disaster;
         options.starvation = tape.chance(100);
         options.stop_questions = tape.chance(30);
+        if seed >= FIRST_WATCHED_SEED {
+            options.watchers = maybe(tape, 700, &[1, 3]);
+            options.holders = maybe(tape, 600, &[1, 4]);
+        }
         options
     }
 

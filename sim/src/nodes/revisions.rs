@@ -37,6 +37,7 @@ pub fn follow(world: &World, tape: &mut Tape) {
                 revision: Revision(revision.min(last)),
                 physical: false,
             };
+            world.compactions.lock().insert(compact.revision.0);
             // It may be compacted further already, or nobody leads.
             machine.ask(move |client| async move {
                 client.call(Terms::default()).compact(compact).await.is_ok()

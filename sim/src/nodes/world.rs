@@ -1,6 +1,7 @@
 //! What all actors of a history share: the machines, the stage it is in, what has been recorded.
 
 use super::Summary;
+use super::guarantees::Watched;
 use super::history::{Call, Keys};
 use super::machine::Machine;
 use super::network::SimNetwork;
@@ -37,8 +38,11 @@ pub struct World {
     pub observer: Observer,
     pub machines: Vec<Arc<Machine>>,
     pub calls: Mutex<Vec<Call>>,
+    pub watched: Arc<Mutex<Vec<Watched>>>,
     /// Every revision so far, from the first on.
     pub revisions: Mutex<BTreeMap<i64, Keys>>,
+    /// The revisions at which somebody has asked for one.
+    pub compactions: Mutex<BTreeSet<i64>>,
     /// Members that have lost their data, or that somebody wants replaced.
     pub expendable: Mutex<BTreeSet<u64>>,
     pub summary: Mutex<Summary>,
@@ -71,6 +75,8 @@ impl World {
             network,
             observer: observer.clone(),
             calls: Mutex::default(),
+            watched: Arc::default(),
+            compactions: Mutex::default(),
             revisions: Mutex::default(),
             expendable: Mutex::default(),
             summary: Mutex::default(),

@@ -22,7 +22,6 @@ const LARGER: &[(&str, usize, &str)] = &[
         11,
         "one connection, from its bytes to its answers",
     ),
-    ("service", 6, "the parts of a service know the whole"),
     (
         "storage/revision_log",
         13,

@@ -117,6 +117,23 @@ impl<'a> Entry<'a> {
         stored.chain(self.deletion)
     }
 
+    /// The versions of main revision `revision` and later, oldest first.
+    pub fn since(self, revision: i64) -> impl Iterator<Item = &'a Version> {
+        let earlier = self.versions.older().partition_point(|v| v.main < revision);
+        self.versions()
+            .skip(earlier)
+            .skip_while(move |v| v.main < revision)
+    }
+
+    /// Bytes that a compaction at `revision` keeps only to name the keys of a deleted interval.
+    pub fn spared_bytes(self, revision: i64) -> u64 {
+        let next = self.since(revision).next();
+        let is_spared =
+            next.is_some_and(|it| it.main == revision && it.location == Location::SHARED);
+        let spared = self.at(revision - 1).filter(|_| is_spared);
+        spared.map_or(0, |version| version.location.disk_bytes().into())
+    }
+
     /// Whether a compaction at `revision` removes something.
     #[must_use]
     pub fn is_prunable(self, revision: i64) -> bool {

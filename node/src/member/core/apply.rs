@@ -67,6 +67,7 @@ impl Core {
         // First: entries that are applied ahead of the log on disk may stand where it held others.
         self.allow_durable();
         self.store.end_batch();
+        self.follow_leases();
         self.reads.applied(self.applied().index);
         for (counter, applied) in answers {
             if self.own == Some(counter) {

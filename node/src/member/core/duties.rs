@@ -1,6 +1,5 @@
 //! What a member does by itself as time passes, without being asked: it publishes its name and
-//! addresses, and as the leader it promotes learners that were added to vote. What has to expire,
-//! such as a lease, belongs here too.
+//! addresses, and as the leader it promotes learners that were added to vote.
 //!
 //! Called with every tick. Must not know: clocks.
 

@@ -41,6 +41,8 @@ pub struct Counts {
     /// Calls to promote that it refused as leader, by why.
     pub promotes_refused: Vec<&'static str>,
     pub proposals_failed: u64,
+    pub leases_ended: u64,
+    pub leases_expired: u64,
     pub campaigns: u64,
     pub sent: u64,
     pub received: u64,

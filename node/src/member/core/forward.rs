@@ -42,7 +42,7 @@ impl Core {
         self.refuse_forward(from, term, why, counters);
     }
 
-    fn leads_in(&self, term: Term) -> bool {
+    pub(super) fn leads_in(&self, term: Term) -> bool {
         self.leads() && self.raft.term() == term
     }
 

@@ -7,12 +7,14 @@ use crate::member::reply::Reply;
 use crate::member::types::{
     AdminError, Bootstrap, CanStop, Join, MembershipView, Recover, RequestError,
 };
-use crate::peer::{ForwardRefusal, HelloRefusal, MemberRequest, PeerMessage};
+use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
 use quorate_raft::Term;
 use std::sync::Arc;
 
 pub type ProposeReply = Reply<Result<kv::Applied, RequestError>>;
 pub type ReadReply = Reply<Result<(), RequestError>>;
+/// The ms that remain; `None` when the leader cannot say, or does not answer.
+pub type LeaseReply = Reply<Option<u64>>;
 pub type AdminReply<T> = Reply<Result<T, AdminError>>;
 
 pub enum Input {
@@ -24,6 +26,10 @@ pub enum Input {
     },
     /// A client of this node wants a linearizable point.
     Read { reply: ReadReply },
+    Lease {
+        question: LeaseQuestion,
+        reply: LeaseReply,
+    },
     /// A call of the admin service or of etcd's Cluster service.
     Admin(AdminCall),
     /// Messages of one peer, in order.

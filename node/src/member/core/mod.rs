@@ -18,6 +18,8 @@ mod forward;
 mod history;
 pub mod input;
 mod leadership;
+mod lease_timers;
+mod leases;
 mod membership;
 mod output;
 mod proposals;
@@ -33,6 +35,7 @@ use crate::member::core::backlog::{Backlog, Retained};
 use crate::member::core::calls::Calls;
 use crate::member::core::effects::{Counts, Effects};
 use crate::member::core::input::Input;
+use crate::member::core::leases::Leases;
 use crate::member::core::proposals::{Forwarded, PROPOSALS_MAX, Proposals, Waiter};
 use crate::member::core::reads::{READS_MAX, Reads};
 use crate::member::core::verdict::{Said, Verdict};
@@ -118,6 +121,7 @@ pub struct Core {
     refused_in: Option<Term>,
     reads: Reads,
     calls: Calls,
+    leases: Leases,
     retained: Retained,
     applied_term: Term,
     trimmed: LogIndex,
@@ -181,6 +185,7 @@ impl Core {
             refused_in: None,
             reads,
             calls: Calls::new(first),
+            leases: Leases::default(),
             retained: Retained::default(),
             counts: Counts::default(),
             noted_commit: LogIndex(0),
@@ -295,6 +300,7 @@ impl Core {
                     self.reads.add(reply, self.now_ms);
                 }
             }
+            Input::Lease { question, reply } => self.leases.ask(question, reply),
             Input::Admin(call) => self.admin(call),
             Input::Messages { from, messages } => {
                 self.counts.received += messages.len() as u64;
@@ -353,6 +359,18 @@ impl Core {
             PeerMessage::CallReply { call, outcome } => self.call_reply(from, call, outcome),
             PeerMessage::Ping { sent_ns } => self.send(from, PeerMessage::Pong { sent_ns }),
             PeerMessage::Pong { .. } => {}
+            PeerMessage::Leases {
+                term,
+                call,
+                questions,
+            } => {
+                let answers = questions
+                    .into_iter()
+                    .map(|it| self.answer_lease(term, it))
+                    .collect();
+                self.send(from, PeerMessage::LeasesReply { call, answers });
+            }
+            PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
             PeerMessage::HistoryWanted { at_least } => self.history_wanted(from, at_least),
         }
     }
@@ -445,6 +463,7 @@ impl Core {
         self.expire_calls(ms_max);
         self.promote_late_voter();
         self.propose_own();
+        self.tick_leases();
         self.maybe_release();
         let commit = self.raft.durable_commit();
         if commit.index > self.noted_commit {
@@ -492,6 +511,7 @@ impl Core {
             }
         }
         self.advance_calls();
+        self.flush_leases();
     }
 
     pub fn fail_all(&mut self, error: &RequestError) {

@@ -71,6 +71,7 @@ impl Core {
         // Under repair nobody reads, and the leader sends again what follows the snapshot.
         let is_awaited = store.applied() == expected && self.is_repairing();
         self.store = store;
+        self.leases.reset();
         self.exchanging = false;
         Ok(is_awaited || self.apply_again(before)?)
     }

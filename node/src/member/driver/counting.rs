@@ -21,6 +21,9 @@ impl Driver {
         let began_ns = clock.monotonic_ns();
         let mut since_ns = began_ns;
         let mut on_applied = |kind, done| {
+            if done && kind == OpKind::LeaseGrant {
+                self.metrics.replica.leases_granted.inc();
+            }
             let now_ns = clock.monotonic_ns();
             if let Some(op) = counted_as(kind) {
                 times.observe(op, done, seconds(now_ns.saturating_sub(since_ns)));
@@ -29,6 +32,7 @@ impl Driver {
         };
         let applied = self.core.apply(&mut on_applied);
         let more = applied.map_err(|fatal| self.cannot_apply(&fatal))?;
+        self.shared.applied.notify_one();
         if self.shared.clock.monotonic_ns() - began_ns > SLOW_APPLY_NS {
             self.metrics.replica.slow_apply.inc();
         }
@@ -57,6 +61,7 @@ impl Driver {
         let pending = counts.proposals_pending as u64;
         replica.proposals_pending.set(as_gauge(pending));
         if counts.applied > 0 {
+            replica.leases_revoked.inc_by(counts.leases_ended);
             replica.apply_batch.observe(counts.applied as f64);
         }
         if counts.proposed > 0 {
@@ -65,6 +70,7 @@ impl Driver {
         if counts.reads > 0 {
             replica.read_batch.observe(counts.reads as f64);
         }
+        replica.leases_expired.inc_by(counts.leases_expired);
         replica.proposals_failed.inc_by(counts.proposals_failed);
         replica.read_indexes_failed.inc_by(counts.reads_dropped);
         replica.slow_read_indexes.inc_by(counts.slow_reads);
@@ -97,6 +103,8 @@ const fn counted_as(kind: OpKind) -> Option<ApplyOp> {
         OpKind::Txn => Some(ApplyOp::Txn),
         OpKind::Compact => Some(ApplyOp::Compaction),
         OpKind::Member => Some(ApplyOp::Member),
+        OpKind::LeaseGrant => Some(ApplyOp::LeaseGrant),
+        OpKind::LeaseRevoke => Some(ApplyOp::LeaseRevoke),
         OpKind::Internal => None,
     }
 }

@@ -10,12 +10,14 @@ use crate::member::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use tokio::sync::Notify;
 
 /// The way in, and what is shown to everybody.
 pub struct Shared {
     pub turns: Arc<Turns>,
     pub status: ArcSwap<MemberStatus>,
     pub reader: ArcSwapOption<kv::Reader>,
+    pub applied: Notify,
     /// Random, new at every start: tells our requests from those of an earlier life.
     pub boot_nonce: u64,
     pub next_request: AtomicU64,

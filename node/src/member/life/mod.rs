@@ -325,7 +325,10 @@ fn refuse(event: Event, error: &RequestError) {
         Event::Input(Input::Admin(call)) => call.refuse(&AdminError::Request(error.clone())),
         Event::Stop { done } => done.send(()),
         Event::Input(
-            Input::Messages { .. } | Input::ForwardRefused { .. } | Input::PeerRefused { .. },
+            Input::Lease { .. }
+            | Input::Messages { .. }
+            | Input::ForwardRefused { .. }
+            | Input::PeerRefused { .. },
         )
         | Event::Messages { .. }
         | Event::PeerConnected { .. }

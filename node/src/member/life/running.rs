@@ -22,6 +22,7 @@ use crate::transport::{PeerPort, Transport};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use tokio::sync::Notify;
 use tokio::sync::oneshot;
 
 // A request that was taken can be logged, and handed to the leader: neither may fail later.
@@ -53,6 +54,7 @@ impl Running {
             status: ArcSwap::from_pointee(idle_status(&dir, config.epoch)),
             reader: ArcSwapOption::empty(),
             boot_nonce: dir.boot_nonce(),
+            applied: Notify::new(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),

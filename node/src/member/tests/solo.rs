@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Largest encoded request, bytes: small, so that tests reach it.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -91,6 +92,7 @@ impl Solo {
                 status: ArcSwap::from_pointee(status(joined)),
                 reader: ArcSwapOption::new(reader),
                 boot_nonce: 1,
+                applied: Notify::new(),
                 next_request: AtomicU64::new(1),
                 request_bytes_max: REQUEST_BYTES_MAX,
                 clock: Arc::clone(&clock),

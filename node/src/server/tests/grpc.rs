@@ -9,7 +9,6 @@ use quorate_api::admin::v1 as admin;
 use quorate_api::admin::v1::admin_client::AdminClient;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
-use quorate_api::etcdserverpb::lease_client::LeaseClient;
 use std::future::poll_fn;
 use std::time::Duration;
 use tonic::Code;
@@ -240,16 +239,16 @@ async fn refusals_have_etcds_code_and_text() {
         let status = status.expect(text);
         assert_eq!((status.code(), status.message()), (code, text));
     }
-    let mut lease = LeaseClient::new(channel(served.address()).await);
-    let status = lease
-        .lease_grant(pb::LeaseGrantRequest { ttl: 5, id: 0 })
+    let mut maintenance = client::maintenance(channel(served.address()).await);
+    let status = maintenance
+        .snapshot(pb::SnapshotRequest {})
         .await
         .err()
         .unwrap();
     assert_eq!(status.code(), Code::Unimplemented);
     assert_eq!(
         status.message(),
-        "quorate: etcdserverpb.Lease/LeaseGrant is not served by this version"
+        "quorate: etcdserverpb.Maintenance/Snapshot is not served by this version"
     );
 }
 
@@ -623,10 +622,10 @@ async fn wrong_paths_and_headers_are_told_apart() {
             "unknown method Nope for service etcdserverpb.KV"
         )
     );
-    let (code, message) = frames(&served, "/v3lockpb.Lock/Lock", &[], whole).await;
+    let (code, message) = frames(&served, "/v4lockpb.Lock/Lock", &[], whole).await;
     assert_eq!(
         (code, message.as_str()),
-        (unimplemented, "unknown service v3lockpb.Lock")
+        (unimplemented, "unknown service v4lockpb.Lock")
     );
     let snappy = [("grpc-encoding", "snappy")];
     let (code, message) = frames(&served, RANGE, &snappy, &[b"\x01\0\0\0\x03\x0a\x01k"]).await;

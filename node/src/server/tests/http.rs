@@ -181,12 +181,12 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
     ("GET", "/", "", 404, "nothing at /", "Known paths"),
     ("GET", "/keys/a", "", 404, "nothing at /keys/a", "/key/NAME"),
     (
-        "POST",
-        "/v3/kv/range",
-        "{}",
-        501,
-        "JSON gateway",
-        "Use gRPC",
+        "GET",
+        "/watch",
+        "",
+        400,
+        "one key or of one prefix",
+        "/watch/NAME",
     ),
     (
         "GET",

@@ -10,6 +10,7 @@ mod tls;
 use super::{Config, Running, serve};
 use crate::config::{HotSettings, NodeConfig};
 use crate::env::real::SystemClock;
+use crate::env::sim::Tape;
 use crate::member::solo::{REQUEST_BYTES_MAX, Solo};
 use crate::metrics::Metrics;
 use crate::service::{self, Service};
@@ -34,7 +35,14 @@ fn service(
     let (handle, clock) = (solo.handle.clone(), Arc::new(SystemClock::new()));
     let metrics = Arc::new(Metrics::default());
     let settings = Settings::open(HotSettings::default(), file, &metrics.server).unwrap();
-    Service::new(config, handle, clock, metrics, Arc::new(settings))
+    Service::new(
+        config,
+        handle,
+        clock,
+        Box::new(Tape::new(1)),
+        metrics,
+        Arc::new(settings),
+    )
 }
 
 /// A server and what stands behind it; stops when dropped.

@@ -81,6 +81,7 @@ impl Secure {
             service::Config::of(&NodeConfig::managed("solo", "unused")),
             handle,
             clock,
+            Box::new(crate::env::sim::Tape::new(1)),
             Arc::clone(&metrics),
             Arc::clone(&values),
         );

@@ -37,6 +37,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 pub const TERM: u64 = 2;
 /// Applied and durable before the installation.
@@ -206,6 +207,7 @@ pub fn running<T>(
         status: ArcSwap::from_pointee(core.status()),
         reader: ArcSwapOption::empty(),
         boot_nonce: 1,
+        applied: Notify::new(),
         next_request: AtomicU64::new(1),
         request_bytes_max: 1 << 20,
         clock: Arc::clone(&clock),

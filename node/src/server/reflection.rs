@@ -1,87 +1,25 @@
-//! Calls that are streams: health watching and reflection.
-//!
-//! Unary calls never pass here. A stream may be slow: it waits for the client's window before each
-//! message, so that no stream makes memory grow.
-//! Must not know: what a message means, except for health.
+//! gRPC reflection, answered by a library.
 
 use super::connection::Connection;
-use super::frame::{decode, encode, read_message, send, trailers};
+use super::frame::{send, trailers};
 use super::grpc::refuse;
-use super::health;
 use super::receive::RequestBody;
 use crate::service::{Code, Status, errors};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderMap, HeaderValue, Response, header, request};
+use http::{HeaderMap, Response, request};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
-use std::future::poll_fn;
 use std::sync::OnceLock;
-use std::time::Duration;
 use tonic::service::Routes;
 use tower::ServiceExt;
-
-/// How often a health watcher's answer is looked at again.
-const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A question about services has at most so many bytes: it is a name.
 const REFLECTION_BYTES_MAX: usize = 16 << 10;
 
 /// What a call that asks for descriptors may hold of its connection's share.
 const DESCRIPTORS_BYTES: usize = 128 << 10;
-
-/// Serves one stream; returns the code it ended with.
-pub(super) async fn serve(
-    connection: &Connection,
-    head: request::Parts,
-    body: RecvStream,
-    mut respond: SendResponse<Bytes>,
-) -> Code {
-    if head.uri.path() == "/grpc.health.v1.Health/Watch" {
-        return match health_watch(connection, &head.headers, body, &mut respond).await {
-            Ok(()) => Code::Ok,
-            Err(status) => {
-                refuse(&mut respond, &status);
-                status.code
-            }
-        };
-    }
-    reflection(connection, head, body, respond).await
-}
-
-/// Sends the health once and then whenever it changes, until the client leaves.
-async fn health_watch(
-    connection: &Connection,
-    headers: &HeaderMap,
-    body: RecvStream,
-    respond: &mut SendResponse<Bytes>,
-) -> Result<(), Status> {
-    let message = read_message(connection, headers, body).await?;
-    let request: tonic_health::pb::HealthCheckRequest = decode(message.bytes)?;
-    let mut head = Response::new(());
-    head.headers_mut().insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("application/grpc"),
-    );
-    let Ok(mut stream) = respond.send_response(head, false) else {
-        return Ok(());
-    };
-    let mut told = None;
-    loop {
-        let now = health::watched(&connection.context.service, &request.service);
-        if told != Some(now.status) {
-            told = Some(now.status);
-            if send(&mut stream, encode(&now)?).await.is_err() {
-                return Ok(());
-            }
-        }
-        tokio::select! {
-            _ = poll_fn(|task| stream.poll_reset(task)) => return Ok(()),
-            () = tokio::time::sleep(HEALTH_INTERVAL) => {}
-        }
-    }
-}
 
 /// tonic's reflection service, made once: reading all descriptors takes a millisecond of a thread
 /// that serves.
@@ -115,7 +53,7 @@ fn reflection_routes() -> Result<Routes, tonic_reflection::server::Error> {
     )
 }
 
-async fn reflection(
+pub(super) async fn serve(
     connection: &Connection,
     head: request::Parts,
     body: RecvStream,

@@ -1,0 +1,133 @@
+//! Whether a user may do something. One function says what a request touches, with all that is
+//! nested in it and both branches; it is asked when the request comes, and again when it is
+//! applied.
+
+use super::auth::{AuthError, Credentials, Rights, TokenDigest};
+use super::command::Op;
+use super::error::Error;
+use super::interval_set::IntervalSet;
+use super::leases::LeaseOp;
+use super::reader::Reader;
+use super::state::Shared;
+use super::types::{DeleteRange, Interval, LeaseId, Put, Txn, TxnOp};
+
+/// What a request needs while auth is on. Root has all of it.
+#[derive(Clone, Copy)]
+pub enum Access<'a> {
+    Anybody,
+    AnyUser,
+    Root,
+    /// To be this user.
+    User(&'a str),
+    /// To have this role.
+    Role(&'a str),
+    Read(&'a Interval),
+    Put(&'a Put),
+    Delete(&'a DeleteRange),
+    Txn(&'a Txn),
+    /// To read the keys of a lease.
+    ReadLease(LeaseId),
+    /// To write them: whoever renews or revokes a lease decides when they end.
+    WriteLease(LeaseId),
+    ReadAllLeases,
+}
+
+impl<'a> Access<'a> {
+    pub(super) fn of(op: &'a Op) -> Self {
+        match op {
+            Op::Put(put) => Self::Put(put),
+            Op::DeleteRange(delete) => Self::Delete(delete),
+            Op::Txn(txn) => Self::Txn(txn),
+            Op::Lease(LeaseOp::Grant { .. }) => Self::AnyUser,
+            Op::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)) => Self::WriteLease(*id),
+            Op::Lease(LeaseOp::Checkpoint { .. })
+            | Op::Compact(_)
+            | Op::Auth(_)
+            | Op::ClusterVersion(_) => Self::Root,
+            // Raft changes the membership before it is applied: who asks is checked on arrival.
+            Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,
+        }
+    }
+}
+
+impl Reader {
+    pub fn authorize(
+        &self,
+        credentials: Option<&Credentials>,
+        access: Access<'_>,
+    ) -> Result<(), Error> {
+        authorize(&self.shared, credentials, access)
+    }
+
+    pub fn session(&self, token: &TokenDigest, unix_ms: u64) -> Option<Credentials> {
+        self.shared.sessions.lock().renew(token, unix_ms)
+    }
+}
+
+pub(super) fn authorize(
+    shared: &Shared,
+    credentials: Option<&Credentials>,
+    access: Access<'_>,
+) -> Result<(), Error> {
+    let auth = shared.auth.load();
+    if !auth.status.enabled || matches!(access, Access::Anybody) {
+        return Ok(());
+    }
+    let credentials = credentials.ok_or(AuthError::UserNameEmpty)?;
+    let rights = auth.rights(credentials)?;
+    let check = Check { shared, rights };
+    let is_allowed = rights.is_root
+        || match access {
+            Access::Anybody | Access::AnyUser => true,
+            Access::Root => false,
+            Access::User(user) => user == &*credentials.user,
+            Access::Role(role) => auth.user(&credentials.user)?.roles.contains(role),
+            Access::Read(interval) => rights.reads.covers(interval),
+            Access::Put(put) => check.put(put),
+            Access::Delete(delete) => check.delete(delete),
+            Access::Txn(txn) => check.txn(txn),
+            Access::ReadLease(id) => check.lease(id, &rights.reads),
+            Access::WriteLease(id) => check.lease(id, &rights.writes),
+            Access::ReadAllLeases => {
+                let all = shared.state.read().leases.all();
+                all.iter().all(|(id, _)| check.lease(*id, &rights.reads))
+            }
+        };
+    is_allowed.then_some(()).ok_or(AuthError::Denied.into())
+}
+
+struct Check<'a> {
+    shared: &'a Shared,
+    rights: &'a Rights,
+}
+
+impl Check<'_> {
+    fn put(&self, put: &Put) -> bool {
+        let Rights { reads, writes, .. } = self.rights;
+        writes.contains(&put.key)
+            && (!put.prev_kv || reads.contains(&put.key))
+            && self.lease(put.lease, writes)
+    }
+
+    fn delete(&self, DeleteRange { interval, prev_kv }: &DeleteRange) -> bool {
+        self.rights.writes.covers(interval) && (!prev_kv || self.rights.reads.covers(interval))
+    }
+
+    fn txn(&self, txn: &Txn) -> bool {
+        let reads = &self.rights.reads;
+        txn.compare
+            .iter()
+            .all(|compare| reads.covers(&compare.interval))
+            && txn.success.iter().chain(&txn.failure).all(|op| match op {
+                TxnOp::Range(range) => reads.covers(&range.interval),
+                TxnOp::Put(put) => self.put(put),
+                TxnOp::DeleteRange(delete) => self.delete(delete),
+                TxnOp::Txn(nested) => self.txn(nested),
+                TxnOp::Empty => true,
+            })
+    }
+
+    fn lease(&self, id: LeaseId, allowed: &IntervalSet) -> bool {
+        id == LeaseId(0) || self.shared.state.read().leases.is_within(id, allowed)
+    }
+}

@@ -1,0 +1,195 @@
+//! etcd's Auth service. Passwords are hashed and checked here, away from the threads that serve;
+//! neither they nor tokens reach the log.
+
+use super::call::{Call, Client, Service};
+use super::errors::{self, Code, Status};
+use super::kv::{mismatch, propose};
+use super::permissions::Asked;
+use crate::env::threads::offload;
+use crate::kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
+use crate::kv::{Identity, Interval, Op, Response, Revision};
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+
+/// Some 150 bits.
+const TOKEN_LETTERS: usize = 32;
+/// bcrypt would ignore the rest.
+const PASSWORD_BYTES_MAX: usize = 72;
+
+/// A new password.
+pub enum Password {
+    /// As the user will type it.
+    Plain(String),
+    /// By bcrypt.
+    Hashed(String),
+}
+
+impl Service {
+    fn random<const N: usize>(&self, byte: impl Fn(u64) -> u8) -> [u8; N] {
+        let mut rng = self.rng.lock();
+        std::array::from_fn(|_| byte(rng.next_u64()))
+    }
+}
+
+impl Client {
+    /// The same connection, speaking for whoever has got this token. While auth is off, any will
+    /// do.
+    pub async fn with_token(&self, token: &[u8]) -> Self {
+        let credentials = self.resolve(token).await;
+        let mut client = self.clone();
+        client.caller.identity = match &credentials {
+            Some(credentials) => Identity::User(Arc::clone(&credentials.user)),
+            None => Identity::Anonymous,
+        };
+        (client.has_bad_token, client.credentials) = (credentials.is_none(), credentials);
+        client
+    }
+
+    /// A token is a secret, a dot, and the index of the entry that has made it known.
+    async fn resolve(&self, token: &[u8]) -> Option<Credentials> {
+        let (secret, index) = std::str::from_utf8(token).ok()?.split_once('.')?;
+        let service = &self.service;
+        if index.parse::<u64>().ok()? > service.member().applied {
+            service.handle.read_barrier().await.ok()?;
+        }
+        service
+            .handle
+            .reader()?
+            .session(&Sha256::digest(secret).into(), service.unix_ms())
+    }
+
+    async fn hashing<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        // The connection's turn first, so that one client cannot fill the queue of all.
+        let own = Arc::clone(&self.long_answers).acquire_owned().await;
+        let shared = Arc::clone(&self.service.hashing).acquire_owned().await;
+        let done = offload(move || (work(), own, shared).0);
+        done.await.ok_or(errors::STOPPED)
+    }
+}
+
+impl Call<'_> {
+    /// Checks a password, and returns a token for [`Client::with_token`].
+    pub async fn authenticate(
+        self,
+        user: &str,
+        password: String,
+    ) -> Result<(Revision, String), Status> {
+        let _room = self.enter(Asked::Authenticate).await?;
+        let auth = self.client.fresh_reader(Asked::Authenticate).await?.auth();
+        if !auth.status.enabled {
+            return Err(errors::AUTH_NOT_ENABLED);
+        }
+        let known = auth.user(user).or(Err(errors::AUTHENTICATION_FAILED))?;
+        let Some(hash) = known.hash.clone() else {
+            let text = "auth: authentication failed, password was given for no password user";
+            return Err(Status::new(Code::Unknown, text));
+        };
+        let matches = move || bcrypt::verify(password, &hash).unwrap_or(false);
+        if !self.client.hashing(matches).await? {
+            tracing::warn!(user, from = %self.client.caller, "wrong password");
+            return Err(errors::AUTHENTICATION_FAILED);
+        }
+        let service = &self.client.service;
+        let secret = service.random::<TOKEN_LETTERS>(|random| b'a' + (random % 26) as u8);
+        let login = Login {
+            token: Sha256::digest(secret).into(),
+            // If the password has been changed meanwhile, the token is void from the start.
+            credentials: Credentials {
+                user: user.into(),
+                revision: Some(auth.status.revision),
+            },
+            ttl_ms: service.config.token_ttl_ms,
+        };
+        match propose(self.client, Op::Login(login)).await? {
+            (revision, Response::LoggedIn(index)) => {
+                Ok((revision, format!("{}.{index}", secret.escape_ascii())))
+            }
+            (_, other) => Err(mismatch(&other)),
+        }
+    }
+
+    /// What is stored of a password.
+    pub async fn hash_password(self, password: Password) -> Result<String, Status> {
+        let _room = self.enter(Asked::AuthManagement).await?;
+        let plain = match password {
+            Password::Hashed(hash) => return Ok(hash),
+            Password::Plain(plain) => plain,
+        };
+        if plain.len() > PASSWORD_BYTES_MAX {
+            return Err(Status::new(
+                Code::Unknown,
+                "bcrypt: password length exceeds 72 bytes",
+            ));
+        }
+        let service = &self.client.service;
+        let (cost, salt) = (
+            service.config.bcrypt_cost,
+            service.random(|random| random as u8),
+        );
+        match self
+            .client
+            .hashing(move || bcrypt::hash_with_salt(plain, cost, salt))
+            .await?
+        {
+            Ok(hash) => Ok(hash.format_for_version(bcrypt::Version::TwoA)),
+            Err(error) => Err(Status::new(Code::Unknown, format!("bcrypt: {error}"))),
+        }
+    }
+
+    /// Changes users or roles, or switches auth on or off.
+    pub async fn change_auth(self, op: AuthOp) -> Result<Revision, Status> {
+        let _room = self.enter(Asked::AuthManagement).await?;
+        Ok(propose(self.client, Op::Auth(op)).await?.0)
+    }
+
+    pub async fn auth_status(self) -> Result<(Revision, AuthStatus), Status> {
+        let Client {
+            credentials,
+            has_bad_token,
+            ..
+        } = self.client;
+        let has_token =
+            *has_bad_token || credentials.as_ref().is_some_and(|it| it.revision.is_some());
+        let (revision, auth) = self.read_auth(Asked::AuthStatus { has_token }).await?;
+        Ok((revision, auth.status))
+    }
+
+    pub async fn users(self) -> Result<(Revision, Vec<String>), Status> {
+        let (revision, auth) = self.read_auth(Asked::AuthManagement).await?;
+        Ok((revision, auth.user_names()))
+    }
+
+    pub async fn roles(self) -> Result<(Revision, Vec<String>), Status> {
+        let (revision, auth) = self.read_auth(Asked::AuthManagement).await?;
+        Ok((revision, auth.roles.keys().cloned().collect()))
+    }
+
+    pub async fn roles_of(self, user: &str) -> Result<(Revision, Vec<String>), Status> {
+        let (revision, auth) = self.read_auth(Asked::User(user)).await?;
+        Ok((revision, auth.user(user)?.roles.iter().cloned().collect()))
+    }
+
+    pub async fn permissions_of(self, role: &str) -> Result<(Revision, Vec<Permission>), Status> {
+        let (revision, auth) = self.read_auth(Asked::Role(role)).await?;
+        let mut permissions = auth.role(role)?.to_vec();
+        if role == ROOT {
+            let interval = Interval::From(Bytes::new());
+            permissions = vec![Permission {
+                interval,
+                reads: true,
+                writes: true,
+            }];
+        }
+        Ok((revision, permissions))
+    }
+
+    async fn read_auth(self, asked: Asked<'_>) -> Result<(Revision, Arc<Auth>), Status> {
+        let _room = self.enter(asked).await?;
+        let reader = self.client.fresh_reader(asked).await?;
+        Ok((reader.revision(), reader.auth()))
+    }
+}

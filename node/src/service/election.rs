@@ -1,0 +1,244 @@
+//! etcd's Lock and Election services: a queue of keys under one prefix, of which the oldest holds.
+//!
+//! Made of the calls that any client has, and with the keys that etcd's client libraries use, so
+//! that both wait in one queue.
+
+use super::call::Call;
+use super::errors::{Code, Status};
+use super::watch::WatchStream;
+use super::watchers::types::{News, Watch};
+use crate::kv::{
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue, LeaseId, Put,
+    RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnOpResult,
+};
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+/// Of the lease of somebody who brings none. Nobody keeps it alive.
+const DEFAULT_TTL: i64 = 60;
+
+/// A place in the queue of a lock or an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// Deleting it gives the place up.
+    pub key: Bytes,
+    /// When the key was created. Each holder has a higher one than the last: the fencing token.
+    pub revision: Revision,
+    /// The place is lost with it.
+    pub lease: LeaseId,
+}
+
+/// Leaves the queue when the caller stops waiting.
+struct Waiting<'a>(Option<(Call<'a>, Txn)>);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        if let Some((call, withdrawal)) = self.0.take() {
+            // Proposed at once, and not awaited. Should it fail, the lease ends the claim.
+            call.txn(withdrawal).now_or_never();
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Waits until `lease` holds the lock, or leads the election, of this name. Locks have an empty
+    /// value. Returns the store's revision too.
+    pub async fn campaign(
+        self,
+        name: &[u8],
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<(Revision, Claim), Status> {
+        let lease = if lease == LeaseId(0) {
+            self.grant(lease, DEFAULT_TTL).await?.1
+        } else {
+            lease
+        };
+        let sign = if lease.0 < 0 { "-" } else { "" };
+        let suffix = format!("/{sign}{:x}", lease.0.unsigned_abs());
+        let key = Bytes::from([name, suffix.as_bytes()].concat());
+        let mut claim = Claim {
+            key,
+            revision: Revision(0),
+            lease,
+        };
+        let (joined, result) = self.txn(claim.if_current(claim.put(value.clone()))).await?;
+        claim.revision = joined;
+        if let [TxnOpResult::Range(found)] = &result.responses[..]
+            && let [earlier] = &found.kvs[..]
+        {
+            claim.revision = earlier.create_revision;
+            if earlier.value != value {
+                self.proclaim(&claim, value).await?;
+            }
+        }
+        let mut waiting = Waiting(Some((self, claim.withdrawal(name))));
+        let revision = self.await_turn(name, &claim).await?;
+        waiting.0 = None;
+        Ok((if result.succeeded { revision } else { joined }, claim))
+    }
+
+    async fn await_turn(self, name: &[u8], claim: &Claim) -> Result<Revision, Status> {
+        let newest = RangeRequest {
+            limit: 2,
+            keys_only: true,
+            max_create_revision: claim.revision,
+            ..by_creation(name, SortOrder::Descend)
+        };
+        loop {
+            let found = self.range(newest.clone(), |found, _| found).await?;
+            if found.kvs.first().is_none_or(|own| own.key != claim.key) {
+                return Err(Status::new(Code::Unknown, "mutex: session is expired"));
+            }
+            if found.kvs.len() == 1 {
+                return Ok(found.revision);
+            }
+            // Only the one before us, so that a release wakes one waiter; and our own end.
+            let stream = self.watch()?;
+            for kv in found.kvs {
+                let start = Revision(found.revision.0 + 1);
+                stream
+                    .create(Watch {
+                        start,
+                        no_put: true,
+                        ..Watch::new(Interval::Key(kv.key))
+                    })
+                    .await?;
+            }
+            next_change(&stream).await?;
+        }
+    }
+
+    /// Releases a lock.
+    pub async fn unlock(self, key: Bytes) -> Result<Revision, Status> {
+        Ok(self.delete_range(delete(key)).await?.0)
+    }
+
+    /// Changes the value of a claim that still stands.
+    pub async fn proclaim(self, claim: &Claim, value: Bytes) -> Result<Revision, Status> {
+        let not_leader = || Status::new(Code::Unknown, "election: not leader");
+        let (revision, result) = self.txn(claim.if_current(claim.put(value))).await?;
+        result.succeeded.then_some(revision).ok_or_else(not_leader)
+    }
+
+    /// Gives a claim up, if it still stands.
+    pub async fn resign(self, claim: &Claim) -> Result<Revision, Status> {
+        let delete = TxnOp::DeleteRange(delete(claim.key.clone()));
+        Ok(self.txn(claim.if_current(delete)).await?.0)
+    }
+
+    /// The key of whoever leads.
+    pub async fn leader(self, name: &[u8]) -> Result<(Revision, Option<KeyValue>), Status> {
+        let oldest = by_creation(name, SortOrder::Ascend);
+        self.range(oldest, |mut found, _| (found.revision, found.kvs.pop()))
+            .await
+    }
+
+    /// Waits for what follows `last`: the next value of that leader, or the next leader.
+    pub async fn observe(
+        self,
+        name: &[u8],
+        last: Option<&KeyValue>,
+    ) -> Result<(Revision, KeyValue), Status> {
+        let mut watched = last.map(|kv| (Interval::Key(kv.key.clone()), kv.mod_revision));
+        loop {
+            if let Some((interval, after)) = watched {
+                let (stream, start) = (self.watch()?, Revision(after.0 + 1));
+                stream
+                    .create(Watch {
+                        start,
+                        ..Watch::new(interval)
+                    })
+                    .await?;
+                if let Some(kv) = next_change(&stream).await? {
+                    return Ok((kv.mod_revision, kv));
+                }
+            }
+            watched = match self.leader(name).await? {
+                // Its last change is compacted.
+                (revision, Some(kv)) if Some(&kv) == last => {
+                    Some((Interval::Key(kv.key), revision))
+                }
+                (revision, Some(kv)) => return Ok((revision, kv)),
+                (revision, None) => Some((queue(name), revision)),
+            };
+        }
+    }
+}
+
+impl Claim {
+    fn put(&self, value: Bytes) -> TxnOp {
+        TxnOp::Put(Put {
+            key: self.key.clone(),
+            value,
+            lease: self.lease,
+            ..Put::default()
+        })
+    }
+
+    /// Gives the place up, unless it is the first: the caller may have gone to another member, and
+    /// have heard there that it holds.
+    fn withdrawal(&self, name: &[u8]) -> Txn {
+        let leave = self.if_current(TxnOp::DeleteRange(delete(self.key.clone())));
+        Txn {
+            compare: vec![Compare {
+                interval: queue(name),
+                target: CompareTarget::Create(Revision(self.revision.0 - 1)),
+                result: CompareResult::Greater,
+            }],
+            success: Vec::new(),
+            failure: vec![TxnOp::Txn(leave)],
+        }
+    }
+
+    /// Runs `op` if the key was created at our revision, and else reads it.
+    fn if_current(&self, op: TxnOp) -> Txn {
+        let interval = Interval::Key(self.key.clone());
+        Txn {
+            failure: vec![TxnOp::Range(RangeRequest::new(interval.clone()))],
+            compare: vec![Compare {
+                interval,
+                target: CompareTarget::Create(self.revision),
+                result: CompareResult::Equal,
+            }],
+            success: vec![op],
+        }
+    }
+}
+
+/// Waits for the first event: what was put, or `None` for a deletion and for a compaction.
+async fn next_change(stream: &WatchStream) -> Result<Option<KeyValue>, Status> {
+    loop {
+        for response in stream.next().await? {
+            match response.news {
+                News::Created | News::Progress => {}
+                News::Rejected(reason) => return Err(Status::new(Code::Unknown, reason)),
+                News::Canceled | News::Compacted(_) => return Ok(None),
+                News::Events { events, .. } => {
+                    let put = events.first().filter(|it| !it.event.is_deletion());
+                    return Ok(put.map(|it| it.event.kv.clone()));
+                }
+            }
+        }
+    }
+}
+
+fn queue(name: &[u8]) -> Interval {
+    Interval::prefix([name, b"/"].concat().into())
+}
+
+fn by_creation(name: &[u8], sort_order: SortOrder) -> RangeRequest {
+    RangeRequest {
+        limit: 1,
+        sort_order,
+        sort_target: SortTarget::Create,
+        ..RangeRequest::new(queue(name))
+    }
+}
+
+fn delete(key: Bytes) -> DeleteRange {
+    DeleteRange {
+        interval: Interval::Key(key),
+        prev_kv: false,
+    }
+}

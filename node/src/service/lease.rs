@@ -1,0 +1,125 @@
+//! etcd's Lease service. Any member answers; `member/core/leases.rs` keeps the time.
+
+use super::call::Call;
+use super::errors::{self, Status};
+use super::kv::{mismatch, propose};
+use super::permissions::Asked;
+use crate::kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
+use bytes::Bytes;
+
+/// In seconds, as in etcd.
+const TTL_MAX: i64 = 9_000_000_000;
+
+/// How a lease stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    /// Whole seconds that remain.
+    pub remaining: u64,
+    /// Seconds that each keep-alive gives it.
+    pub granted: u64,
+    /// The keys that end with it, if asked for.
+    pub keys: Vec<Bytes>,
+}
+
+impl Call<'_> {
+    /// Grants a lease of `ttl` seconds, but long enough to outlast an election. With ID 0 one is
+    /// chosen. Returns ID and TTL.
+    pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
+        let _room = self.enter(Asked::Grant).await?;
+        let service = &self.client.service;
+        service.check_quota(quota::LEASE_BYTES)?;
+        if ttl > TTL_MAX {
+            return Err(errors::LEASE_TTL_TOO_LARGE);
+        }
+        let ttl = ttl
+            .max(0)
+            .cast_unsigned()
+            .max((3 * service.config.election_ms).div_ceil(2000));
+        match propose(self.client, Op::Lease(LeaseOp::Grant { id, ttl })).await? {
+            (revision, Response::Lease { id, ttl }) => Ok((revision, id, ttl)),
+            (_, other) => Err(mismatch(&other)),
+        }
+    }
+
+    /// Ends a lease, and deletes its keys in one revision.
+    pub async fn revoke(self, id: LeaseId) -> Result<Revision, Status> {
+        let _room = self.enter(Asked::Revoke(id)).await?;
+        Ok(propose(self.client, Op::Lease(LeaseOp::Revoke(id)))
+            .await?
+            .0)
+    }
+
+    /// Returns for how many seconds the lease lasts at least, counted from before this call;
+    /// `None` when it has ended.
+    pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
+        let _room = self.enter(Asked::KeepAlive(id)).await?;
+        let service = &self.client.service;
+        let reader = self.client.fresh_reader(Asked::KeepAlive(id)).await?;
+        // In this order: a success never names a revision at which the lease had ended.
+        let (revision, lease) = (reader.revision(), reader.lease(id));
+        let Some(lease) = lease else {
+            return Ok((revision, None));
+        };
+        service.metrics.server.leases_renewed.inc();
+        if lease.remaining_ms.is_none()
+            && let Some(ttl_ms) = service.handle.ask_lease(id, true).await
+        {
+            return Ok((revision, Some(ttl_ms / 1000)));
+        }
+        match propose(self.client, Op::Lease(LeaseOp::Renew(id))).await {
+            Ok((_, Response::Lease { ttl, .. })) => Ok((revision, Some(ttl))),
+            Ok((_, other)) => Err(mismatch(&other)),
+            Err(error) if error == errors::LEASE_NOT_FOUND => Ok((revision, None)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// How a lease stands; `None` when there is none.
+    pub async fn time_to_live(
+        self,
+        id: LeaseId,
+        with_keys: bool,
+    ) -> Result<(Revision, Option<TimeToLive>), Status> {
+        let asked = Asked::TimeToLive { id, with_keys };
+        let _room = self.enter(asked).await?;
+        let service = &self.client.service;
+        // The leader may have seen it end a moment before us, or have just taken over.
+        for _ in 0..3 {
+            let reader = self.client.fresh_reader(asked).await?;
+            let (revision, lease) = (reader.revision(), reader.lease(id));
+            let Some(lease) = lease else {
+                return Ok((revision, None));
+            };
+            let keys = if with_keys {
+                reader.lease_keys(id)
+            } else {
+                Vec::new()
+            };
+            for key in &keys {
+                // It may have been attached since the check.
+                self.client
+                    .authorize(&reader, Asked::Changes(&Interval::Key(key.clone())))?;
+            }
+            if let Some(remaining_ms) = service.handle.ask_lease(id, false).await {
+                let (remaining, granted) = (remaining_ms / 1000, lease.ttl);
+                return Ok((
+                    revision,
+                    Some(TimeToLive {
+                        remaining,
+                        granted,
+                        keys,
+                    }),
+                ));
+            }
+        }
+        Err(errors::LEADER_CHANGED)
+    }
+
+    /// The leases that this member knows.
+    pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
+        let _room = self.enter(Asked::Leases).await?;
+        let reader = self.client.service.reader()?;
+        let ids = reader.leases().into_iter().map(|(id, _)| id);
+        Ok((reader.revision(), ids.collect()))
+    }
+}

@@ -1,0 +1,231 @@
+//! etcd's Watch service. A turn of the member only says that it has applied something; the
+//! `dispatcher` reads that and fills the `outbox` of each stream; a watcher that starts in the
+//! past, or whose client is slow, reads the history at its own pace (this file). `hub` knows who is
+//! where.
+
+use super::call::{Call, Client, Service};
+use super::dispatcher::Dispatcher;
+use super::errors::{self, Status};
+use super::permissions::Asked;
+use super::watchers::hub::{Hub, Next, REPLAY_REVISIONS_MAX, Stream};
+use super::watchers::outbox::Replay;
+use super::watchers::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use crate::env::threads::spawn;
+use crate::kv::{self, Interval, Reader, Revision, Write};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+/// A response from the history ends with the revision that takes it beyond this; beyond the second
+/// when memory is short.
+const REPLAY_BYTES: usize = 16 << 20;
+const REPLAY_BYTES_MIN: usize = 64 << 10;
+/// Revisions that a replay looks through before others have their turn.
+const SCANNED_REVISIONS_MAX: usize = 20_000;
+/// How often a replay looks whether a snapshot has been installed.
+const STATE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Any number of watchers whose responses come in one order. They end when it is dropped.
+pub struct WatchStream {
+    client: Client,
+    number: u64,
+}
+
+impl Call<'_> {
+    /// Opens a stream with one watcher; fails unless the caller may read its keys.
+    pub async fn watch_one(self, watch: Watch) -> Result<WatchStream, Status> {
+        self.enter(Asked::Watch(&watch.interval)).await?;
+        let stream = self.watch()?;
+        stream.create(watch).await?;
+        Ok(stream)
+    }
+
+    /// Opens a stream without watchers.
+    pub fn watch(self) -> Result<WatchStream, Status> {
+        self.enter_stream()?;
+        let (client, service) = (self.client.clone(), &self.client.service);
+        let mut hub = service.hub.lock();
+        if hub.position.is_none() {
+            // Go clients give up for good when they hear "no leader".
+            let reader = service.handle.reader().ok_or(errors::STATE_NOT_OPEN)?;
+            let dispatcher = Dispatcher::new(service, reader);
+            let position = dispatcher.delivered;
+            spawn("watch", || dispatcher.run()).map_err(|_| errors::TOO_MANY_REQUESTS)?;
+            hub.position = Some(position);
+        }
+        let held = [client.watching.nothing(), client.watching.nothing()];
+        let number = hub.open(Stream::new(held, service.now_ms()));
+        Ok(WatchStream { client, number })
+    }
+}
+
+impl Service {
+    pub(super) fn with_hub<T>(&self, change: impl FnOnce(&mut Hub) -> T) -> T {
+        let mut hub = self.hub.lock();
+        let (result, wakers) = (change(&mut hub), hub.take_wakers());
+        drop(hub);
+        wakers.into_iter().for_each(Waker::wake);
+        result
+    }
+
+    /// The store's revision, or the last one known while a snapshot is installed.
+    fn watched_revision(&self) -> Revision {
+        let current = self.handle.reader().map(|reader| reader.revision());
+        current
+            .or_else(|| self.hub.lock().position)
+            .unwrap_or_default()
+    }
+}
+
+impl WatchStream {
+    /// Adds a watcher. The stream answers with [`News::Created`] or [`News::Rejected`].
+    pub async fn create(&self, watch: Watch) -> Result<(), Status> {
+        let permitted = self.client.permit(Asked::Watch(&watch.interval)).await;
+        if permitted == Err(errors::STATE_NOT_OPEN) {
+            // Unlike a rejection, the end of the stream makes clients try again.
+            return permitted;
+        }
+        let (service, stream) = (&self.client.service, self.number);
+        let current = service.watched_revision();
+        service.with_hub(|hub| {
+            let created = if watch.start.0 < 0 {
+                Err(errors::COMPACTED.message)
+            } else if let Err(denied) = permitted {
+                Err(denied.to_string().into())
+            } else {
+                hub.create(stream, watch, current).map_err(Into::into)
+            };
+            if let Err(reason) = created {
+                hub.say(stream, NO_WATCHER, current, News::Rejected(reason));
+            }
+        });
+        Ok(())
+    }
+
+    /// Ends a watcher, if there is one of this ID.
+    pub fn cancel(&self, id: i64) {
+        let service = &self.client.service;
+        let current = service.watched_revision();
+        service.with_hub(|hub| hub.cancel(self.number, id, current));
+    }
+
+    /// Asks for [`News::Progress`] once all watchers have had what has happened so far.
+    pub fn request_progress(&self) {
+        let service = &self.client.service;
+        let current = service.watched_revision();
+        service.hub.lock().ask_for_progress(self.number, current);
+        service.handle.applied().notify_one();
+    }
+
+    /// Waits for the next responses. Nothing is lost when the wait is given up.
+    pub async fn next(&self) -> Result<Vec<WatchResponse>, Status> {
+        let service = &self.client.service;
+        loop {
+            while self.client.unsent.is_used_up() {
+                self.client.unsent.wait(1).await;
+            }
+            let next = poll_fn(|task| {
+                let current = service.watched_revision();
+                service.hub.lock().poll(self.number, current, task.waker())
+            });
+            let responses = match next.await? {
+                Next::Send(responses) => responses,
+                Next::Replay(replay, watch, to) => {
+                    Vec::from_iter(self.replay(replay, watch, to).await?)
+                }
+            };
+            if !responses.is_empty() {
+                let events = responses.iter().map(|it| it.events().len() as u64);
+                service.metrics.server.events.inc_by(events.sum());
+                return Ok(responses);
+            }
+        }
+    }
+
+    async fn replay(
+        &self,
+        replay: Replay,
+        watch: Watch,
+        to: Revision,
+    ) -> Result<Option<WatchResponse>, Status> {
+        let (service, unsent) = (&self.client.service, &self.client.unsent);
+        let room = match unsent.hold(REPLAY_BYTES) {
+            None => unsent.wait(REPLAY_BYTES_MIN).await,
+            room => room,
+        };
+        let (Some(room), Some(reader)) = (room, service.handle.reader()) else {
+            service.clock.timer(STATE_INTERVAL).await;
+            return Ok(None);
+        };
+        let Watch { id, fragment, .. } = watch;
+        let read = move || {
+            Ok((
+                read_history(&reader, &watch, replay.from, to, room.bytes()),
+                room,
+            ))
+        };
+        let (read, _room) = self.client.away(read).await?;
+        let mut hub = service.hub.lock();
+        match read {
+            Ok((events, through)) => {
+                let has_events = !events.is_empty();
+                let is_wanted = hub.replayed(self.number, replay, through, has_events);
+                let news = News::Events { events, fragment };
+                Ok((is_wanted && has_events).then_some(WatchResponse {
+                    id,
+                    revision: to,
+                    news,
+                }))
+            }
+            Err(kv::Error::Compacted { compacted }) => {
+                hub.remove(replay.watcher);
+                let (revision, news) = (Revision(0), News::Compacted(compacted));
+                Ok(Some(WatchResponse { id, revision, news }))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        self.client.service.hub.lock().close(self.number);
+    }
+}
+
+/// The events of whole revisions from `from` on, and the last revision that was looked at.
+fn read_history(
+    reader: &Reader,
+    watch: &Watch,
+    from: Revision,
+    to: Revision,
+    bytes_max: usize,
+) -> Result<(Vec<Arc<SharedEvent>>, Revision), kv::Error> {
+    let mut cursor = reader.cursor(from)?;
+    let (mut events, mut found, mut bytes, mut revisions) = (Vec::new(), Vec::new(), 0, 0);
+    for _ in 0..SCANNED_REVISIONS_MAX {
+        if let Interval::Key(key) = &watch.interval {
+            cursor.skip_to(key, to);
+        }
+        if cursor.revision() >= to || bytes >= bytes_max || revisions == REPLAY_REVISIONS_MAX {
+            break;
+        }
+        for write in cursor.advance()?.into_iter().flatten() {
+            match write {
+                Write::Key(event) => found.push(event),
+                Write::Range(range) => found.extend(cursor.expand(&range, &watch.interval)),
+            }
+        }
+        found.retain(|event| watch.wants(event));
+        revisions += i64::from(!found.is_empty());
+        for mut event in found.drain(..) {
+            if watch.prev_kv {
+                cursor.add_previous(&mut event)?;
+            }
+            bytes += event.bytes();
+            events.push(SharedEvent::new(event));
+        }
+    }
+    Ok((events, cursor.revision()))
+}

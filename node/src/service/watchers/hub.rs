@@ -1,0 +1,423 @@
+//! All streams and watchers of a member, and where each stands.
+//!
+//! A watcher is *live*, and is handed every revision from its `next` on as the dispatcher reads it.
+//! Or it is *behind*, and a [`Replay`] in its stream's outbox stands for what it lacks.
+
+use super::interests::Interests;
+use super::outbox::{Item, Outbox, Replay};
+use super::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use crate::kv::{Event, Interval, Revision};
+use crate::service::budget::Held;
+use crate::service::errors::Status;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+/// What a watcher takes beside its keys.
+const WATCHER_BYTES: usize = 320;
+/// Revisions in one response of a replay, as in etcd. A watcher that lacks no more becomes live.
+pub const REPLAY_REVISIONS_MAX: i64 = 1000;
+
+struct Watcher {
+    watch: Watch,
+    stream: u64,
+    /// `None` while it is behind.
+    next: Option<Revision>,
+    /// It has had no event since its stream last reported progress.
+    is_quiet: bool,
+}
+
+pub struct Stream {
+    outbox: Outbox,
+    /// The number of each watcher. One that a compaction has ended keeps its ID until it is
+    /// canceled.
+    ids: BTreeMap<i64, u64>,
+    next_id: i64,
+    held: Held,
+    /// When it last reported progress unasked.
+    reported_ms: u64,
+}
+
+impl Stream {
+    pub fn new([held, for_outbox]: [Held; 2], now_ms: u64) -> Self {
+        Self {
+            outbox: Outbox::new(for_outbox),
+            ids: BTreeMap::new(),
+            next_id: 0,
+            held,
+            reported_ms: now_ms,
+        }
+    }
+}
+
+/// What a stream does next.
+pub enum Next {
+    Send(Vec<WatchResponse>),
+    /// Reads the history, at most up to that revision.
+    Replay(Replay, Watch, Revision),
+}
+
+/// A live watcher wants an event of a revision.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Match {
+    pub watcher: u64,
+    pub event: usize,
+    pub prev_kv: bool,
+}
+
+#[derive(Default)]
+pub struct Hub {
+    /// The last revision whose watchers have been looked up; `None` while no dispatcher runs.
+    pub position: Option<Revision>,
+    streams: BTreeMap<u64, Stream>,
+    watchers: BTreeMap<u64, Box<Watcher>>,
+    interests: Interests,
+    /// Streams that have asked for progress, and the store's revision then.
+    asking: BTreeMap<u64, Revision>,
+    /// Streams that have something to do since [`Hub::take_wakers`].
+    touched: BTreeSet<u64>,
+    /// Of streams and watchers; never used twice.
+    last_number: u64,
+}
+
+impl Hub {
+    pub fn open(&mut self, stream: Stream) -> u64 {
+        self.last_number += 1;
+        self.streams.insert(self.last_number, stream);
+        self.last_number
+    }
+
+    pub fn close(&mut self, stream: u64) {
+        self.asking.remove(&stream);
+        let ids = self.streams.remove(&stream).map(|stream| stream.ids);
+        ids.into_iter()
+            .flatten()
+            .for_each(|(_, watcher)| self.remove(watcher));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    /// Streams, watchers, watchers that are behind, and events that wait.
+    pub fn counts(&self) -> [usize; 4] {
+        let behind = self.watchers.values().filter(|it| it.next.is_none());
+        let pending = self.streams.values().map(|it| it.outbox.pending_events());
+        [
+            self.streams.len(),
+            self.watchers.len(),
+            behind.count(),
+            pending.sum(),
+        ]
+    }
+
+    fn stream(&mut self, number: u64) -> &mut Stream {
+        self.touched.insert(number);
+        self.streams
+            .get_mut(&number)
+            .expect("a stream outlives its watchers and its handle")
+    }
+
+    pub fn say(&mut self, stream: u64, id: i64, revision: Revision, news: News) {
+        self.stream(stream)
+            .outbox
+            .push(WatchResponse { id, revision, news });
+    }
+
+    /// To be woken when the hub is not locked any more.
+    pub fn take_wakers(&mut self) -> Vec<Waker> {
+        let touched = std::mem::take(&mut self.touched).into_iter();
+        touched
+            .filter_map(|it| self.streams.get_mut(&it)?.outbox.waker.take())
+            .collect()
+    }
+
+    /// Adds a watcher while the store is at `current`, or says why not.
+    pub fn create(
+        &mut self,
+        on: u64,
+        mut watch: Watch,
+        current: Revision,
+    ) -> Result<(), &'static str> {
+        watch.interval = own_interval(&watch.interval).ok_or("mvcc: watcher range is empty")?;
+        self.last_number += 1;
+        let (number, position) = (self.last_number, self.position);
+        let stream = self.stream(on);
+        if watch.id == 0 {
+            while stream.ids.contains_key(&stream.next_id) {
+                stream.next_id += 1;
+            }
+            watch.id = stream.next_id;
+            stream.next_id += 1;
+        } else if stream.ids.contains_key(&watch.id) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream");
+        }
+        if !stream.held.grow(WATCHER_BYTES + key_bytes(&watch.interval)) {
+            return Err("etcdserver: too many requests");
+        }
+        stream.ids.insert(watch.id, number);
+        self.say(on, watch.id, current, News::Created);
+        self.interests.add(&watch.interval, number);
+        let from = if watch.start.0 == 0 {
+            Revision(current.0 + 1)
+        } else {
+            watch.start
+        };
+        let watcher = Watcher {
+            watch,
+            stream: on,
+            next: Some(from),
+            is_quiet: true,
+        };
+        self.watchers.insert(number, Box::new(watcher));
+        // The history decides whether the past is still there, however far the dispatcher is.
+        if Some(from) <= position.max(Some(current)) {
+            self.fall_behind(number, from);
+        }
+        Ok(())
+    }
+
+    pub fn cancel(&mut self, stream: u64, id: i64, current: Revision) {
+        if let Some(watcher) = self.stream(stream).ids.remove(&id) {
+            self.stream(stream).held.shrink(WATCHER_BYTES);
+            self.remove(watcher);
+            self.say(stream, id, current, News::Canceled);
+        }
+    }
+
+    pub fn remove(&mut self, number: u64) {
+        if let Some(watcher) = self.watchers.remove(&number) {
+            self.interests.remove(&watcher.watch.interval, number);
+            if let Some(stream) = self.streams.get_mut(&watcher.stream) {
+                stream.held.shrink(key_bytes(&watcher.watch.interval));
+            }
+        }
+    }
+
+    /// Finds who wants the events of the revision after `position`, and moves on to it.
+    pub fn matches(&mut self, revision: Revision, events: &[Event]) -> Vec<Match> {
+        self.position = Some(revision);
+        let mut matches = Vec::new();
+        for (at, event) in events.iter().enumerate() {
+            matches.extend(
+                self.interests
+                    .candidates(&event.kv.key)
+                    .filter_map(|watcher| {
+                        let Watcher { watch, next, .. } = &*self.watchers[&watcher];
+                        let prev_kv = watch.prev_kv;
+                        ((*next)? <= revision && watch.wants(event)).then_some(Match {
+                            watcher,
+                            event: at,
+                            prev_kv,
+                        })
+                    }),
+            );
+        }
+        matches
+    }
+
+    /// Hands a live watcher its events of one revision; without room it falls behind (G13).
+    pub fn deliver(&mut self, number: u64, revision: Revision, events: Vec<Arc<SharedEvent>>) {
+        let Some(watcher) = self.watchers.get_mut(&number) else {
+            return;
+        };
+        watcher.is_quiet = false;
+        let (stream, Watch { id, fragment, .. }) = (watcher.stream, &watcher.watch);
+        let news = News::Events {
+            events,
+            fragment: *fragment,
+        };
+        let response = WatchResponse {
+            id: *id,
+            revision,
+            news,
+        };
+        if !self.stream(stream).outbox.offer(number, response) {
+            self.fall_behind(number, revision);
+        }
+    }
+
+    /// Has a live watcher read the history by itself, from a revision on.
+    pub fn fall_behind(&mut self, number: u64, from: Revision) {
+        if let Some(watcher) = self.watchers.get_mut(&number)
+            && let Some(next) = watcher.next.take()
+        {
+            let replay = Replay {
+                watcher: number,
+                from: from.max(next),
+                to: None,
+            };
+            let stream = watcher.stream;
+            self.stream(stream)
+                .outbox
+                .items
+                .push_back(Item::Replay(replay));
+        }
+    }
+
+    /// The same for all that watch a key of `interval`.
+    pub fn fall_behind_in(&mut self, interval: &Interval, from: Revision) {
+        let all = self
+            .watchers
+            .iter()
+            .filter(|(_, it)| it.watch.interval.overlaps(interval));
+        let all: Vec<u64> = all.map(|(number, _)| *number).collect();
+        all.into_iter()
+            .for_each(|watcher| self.fall_behind(watcher, from));
+    }
+
+    /// What a stream does next. The store is at `current` at least.
+    pub fn poll(
+        &mut self,
+        stream: u64,
+        current: Revision,
+        waker: &Waker,
+    ) -> Poll<Result<Next, Status>> {
+        let outbox = &mut self
+            .streams
+            .get_mut(&stream)
+            .expect("its handle lives")
+            .outbox;
+        if let Some(error) = &outbox.error {
+            return Poll::Ready(Err(error.clone()));
+        }
+        let responses = outbox.take(|watcher| self.watchers.contains_key(&watcher));
+        if !responses.is_empty() {
+            return Poll::Ready(Ok(Next::Send(responses)));
+        }
+        let Some(Item::Replay(replay)) = outbox.items.front_mut() else {
+            outbox.waker = Some(waker.clone());
+            return Poll::Pending;
+        };
+        let watcher = self
+            .watchers
+            .get_mut(&replay.watcher)
+            .expect("others were dropped");
+        let end = replay
+            .to
+            .unwrap_or(current.max(self.position.unwrap_or(current)));
+        if replay.to.is_none() && end.0 - replay.from.0 < REPLAY_REVISIONS_MAX {
+            (replay.to, watcher.next) = (Some(end), Some(replay.from.max(Revision(end.0 + 1))));
+        }
+        Poll::Ready(Ok(Next::Replay(*replay, watcher.watch.clone(), end)))
+    }
+
+    /// The history was read up to `through`. Returns whether the watcher still waited for that.
+    pub fn replayed(
+        &mut self,
+        stream: u64,
+        replay: Replay,
+        through: Revision,
+        has_events: bool,
+    ) -> bool {
+        let Some(watcher) = self.watchers.get_mut(&replay.watcher) else {
+            return false;
+        };
+        watcher.is_quiet &= !has_events;
+        let items = &mut self.stream(stream).outbox.items;
+        if items
+            .pop_front_if(|item| matches!(item, Item::Replay(it) if *it == replay))
+            .is_none()
+        {
+            return false;
+        }
+        let rest = Item::Replay(Replay {
+            from: Revision(through.0 + 1),
+            ..replay
+        });
+        match replay.to {
+            // The other watchers of the stream have their turn first.
+            None => items.push_back(rest),
+            Some(to) if through < to => items.push_front(rest),
+            Some(_) => {}
+        }
+        true
+    }
+
+    fn watchers_of(&self, stream: u64) -> impl Iterator<Item = &Watcher> {
+        let numbers = self.streams[&stream].ids.values();
+        numbers.filter_map(|number| self.watchers.get(number).map(Box::as_ref))
+    }
+
+    pub fn ask_for_progress(&mut self, stream: u64, current: Revision) {
+        self.asking.entry(stream).or_insert(current);
+    }
+
+    /// Answers the streams whose watchers have all been handed everything up to `delivered` (G12).
+    /// As in etcd, one without watchers, or with one that starts in the future, gets no answer.
+    pub fn answer_progress(&mut self, delivered: Revision) {
+        for (stream, asked) in std::mem::take(&mut self.asking) {
+            let start = self
+                .watchers_of(stream)
+                .map(|watcher| watcher.watch.start)
+                .max();
+            if start.is_none_or(|start| start > asked.max(delivered)) {
+                continue;
+            }
+            if asked <= delivered && self.watchers_of(stream).all(|it| it.is_at(delivered)) {
+                self.say(stream, NO_WATCHER, delivered, News::Progress);
+            } else {
+                self.asking.insert(stream, asked);
+            }
+        }
+    }
+
+    /// Tells watchers that want it, and have had no event for `interval_ms`, where they stand.
+    pub fn report_progress(&mut self, revision: Revision, now_ms: u64, interval_ms: u64) {
+        let due = self.streams.iter_mut();
+        let due = due.filter(|(_, it)| now_ms.saturating_sub(it.reported_ms) >= interval_ms);
+        for (on, stream) in due {
+            stream.reported_ms = now_ms;
+            for (&id, number) in &stream.ids {
+                if let Some(watcher) = self.watchers.get_mut(number)
+                    && std::mem::replace(&mut watcher.is_quiet, true)
+                    && watcher.watch.progress_notify
+                    && watcher.is_at(revision)
+                {
+                    let news = News::Progress;
+                    stream
+                        .outbox
+                        .offer(*number, WatchResponse { id, revision, news });
+                    self.touched.insert(*on);
+                }
+            }
+        }
+    }
+
+    /// Ends all streams.
+    pub fn fail(&mut self, error: &Status) {
+        for (number, stream) in &mut self.streams {
+            stream.outbox.error.get_or_insert_with(|| error.clone());
+            self.touched.insert(*number);
+        }
+    }
+}
+
+impl Watcher {
+    /// Whether it has been handed everything up to `delivered`, and nothing beyond.
+    fn is_at(&self, delivered: Revision) -> bool {
+        self.watch.start <= delivered && self.next.is_some_and(|next| next.0 <= delivered.0 + 1)
+    }
+}
+
+/// A copy that keeps no buffer of a connection alive; `None` for an empty interval. The empty key
+/// stands for the smallest one.
+fn own_interval(interval: &Interval) -> Option<Interval> {
+    let start = Bytes::copy_from_slice(interval.start().as_ref().max(&[0]));
+    match interval {
+        Interval::Key(_) => Some(Interval::Key(start)),
+        Interval::From(_) => Some(Interval::From(start)),
+        Interval::Between { end, .. } => {
+            let end = Bytes::copy_from_slice(end);
+            (start < end).then_some(Interval::Between { start, end })
+        }
+    }
+}
+
+fn key_bytes(interval: &Interval) -> usize {
+    match interval {
+        Interval::Key(key) | Interval::From(key) => key.len(),
+        Interval::Between { start, end } => start.len() + end.len(),
+    }
+}

@@ -1,0 +1,94 @@
+//! Finds the watchers of a key without looking at the others.
+//!
+//! An interval is filed under the prefix that all its keys share. Nearly all watched intervals are
+//! one key or one prefix, and for these every candidate is a match.
+
+use crate::kv::Interval;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Watchers by their number.
+#[derive(Default)]
+pub struct Interests {
+    keys: BTreeSet<(Bytes, u64)>,
+    /// By the length of the prefix.
+    prefixes: BTreeMap<usize, BTreeSet<(Bytes, u64)>>,
+}
+
+impl Interests {
+    pub fn add(&mut self, interval: &Interval, watcher: u64) {
+        let prefix = shared_prefix(interval);
+        let set = match interval {
+            Interval::Key(_) => &mut self.keys,
+            _ => self.prefixes.entry(prefix.len()).or_default(),
+        };
+        set.insert((prefix, watcher));
+    }
+
+    pub fn remove(&mut self, interval: &Interval, watcher: u64) {
+        let entry = (shared_prefix(interval), watcher);
+        self.keys.remove(&entry);
+        if let Some(set) = self.prefixes.get_mut(&entry.0.len())
+            && set.remove(&entry)
+            && set.is_empty()
+        {
+            self.prefixes.remove(&entry.0.len());
+        }
+    }
+
+    /// All whose interval contains `key`, and perhaps others.
+    pub fn candidates(&self, key: &Bytes) -> impl Iterator<Item = u64> {
+        let sets = self
+            .prefixes
+            .range(..=key.len())
+            .map(|(len, set)| (*len, set));
+        sets.chain([(key.len(), &self.keys)])
+            .flat_map(|(len, set)| {
+                let from = set.range((key.slice(..len), 0)..);
+                let wanted = &key[..len];
+                from.map_while(move |(prefix, watcher)| (prefix == wanted).then_some(*watcher))
+            })
+    }
+}
+
+fn shared_prefix(interval: &Interval) -> Bytes {
+    match interval {
+        Interval::Key(key) => key.clone(),
+        Interval::From(_) => Bytes::new(),
+        Interval::Between { start, end } => {
+            let same = start.iter().zip(end).take_while(|(a, b)| a == b).count();
+            let successor = start.get(same).and_then(|byte| byte.checked_add(1));
+            let is_prefix = successor.is_some_and(|byte| end[same..] == [byte]);
+            start.slice(..same + usize::from(is_prefix))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn key() -> impl Strategy<Value = Bytes> {
+        prop::collection::vec(prop::sample::select(vec![0, 1, 2, 255]), 0..4).prop_map(Bytes::from)
+    }
+
+    proptest! {
+        #[test]
+        fn a_watcher_is_found_for_each_of_its_keys(start in key(), end in key(), key in key()) {
+            let (mut interests, interval) = (Interests::default(), Interval::from_wire(start, end));
+            interests.add(&interval, 7);
+            prop_assert!(!interval.contains(&key) || interests.candidates(&key).eq([7]));
+            interests.remove(&interval, 7);
+            prop_assert!(interests.keys.is_empty() && interests.prefixes.is_empty());
+        }
+    }
+
+    #[test]
+    fn the_watcher_of_another_prefix_is_not_looked_at() {
+        let mut interests = Interests::default();
+        interests.add(&Interval::prefix("pods/a".into()), 1);
+        interests.add(&Interval::prefix("pods/b".into()), 2);
+        assert!(interests.candidates(&"pods/b1".into()).eq([2]));
+    }
+}

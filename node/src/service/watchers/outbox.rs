@@ -1,0 +1,95 @@
+//! What a stream is to send, in order, and in bounded memory.
+//!
+//! Must not know: what a watcher wants.
+
+use super::types::WatchResponse;
+use crate::kv::Revision;
+use crate::service::budget::Held;
+use crate::service::errors::{self, Status};
+use std::collections::VecDeque;
+use std::task::Waker;
+
+/// Events that may wait for one stream, counted as if none were shared. Its watchers then fall
+/// behind, and cost nothing more.
+const EVENT_BYTES_MAX: usize = 4 << 20;
+/// Responses that are handed out at once.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Stands for events that are read from the history when their turn has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replay {
+    pub watcher: u64,
+    pub from: Revision,
+    /// `None` while the watcher is behind. Else live events follow this revision.
+    pub to: Option<Revision>,
+}
+
+pub enum Item {
+    /// With the watcher whose end makes it void, or 0.
+    Response(u64, WatchResponse),
+    Replay(Replay),
+}
+
+pub struct Outbox {
+    pub items: VecDeque<Item>,
+    held: Held,
+    /// Why the stream has ended.
+    pub error: Option<Status>,
+    pub waker: Option<Waker>,
+}
+
+impl Outbox {
+    pub fn new(held: Held) -> Self {
+        Self {
+            items: VecDeque::new(),
+            held,
+            error: None,
+            waker: None,
+        }
+    }
+
+    /// Takes events if there is room for them.
+    pub fn offer(&mut self, watcher: u64, response: WatchResponse) -> bool {
+        let has_room = self.held.bytes() < EVENT_BYTES_MAX && self.held.grow(response.bytes());
+        if has_room {
+            self.items.push_back(Item::Response(watcher, response));
+        }
+        has_room
+    }
+
+    /// Takes a response that cannot be made again later. Without room the stream ends.
+    pub fn push(&mut self, response: WatchResponse) {
+        if self.held.grow(response.bytes()) {
+            self.items.push_back(Item::Response(0, response));
+        } else {
+            self.error = Some(errors::TOO_MANY_REQUESTS);
+        }
+    }
+
+    /// Some of the responses before the first replay.
+    pub fn take(&mut self, exists: impl Fn(u64) -> bool) -> Vec<WatchResponse> {
+        let (mut responses, mut bytes) = (Vec::new(), 0);
+        let is_ready = |item: &mut Item| !matches!(item, Item::Replay(it) if exists(it.watcher));
+        while (bytes < BATCH_BYTES || responses.is_empty())
+            && let Some(item) = self.items.pop_front_if(is_ready)
+        {
+            if let Item::Response(watcher, response) = item {
+                bytes += response.bytes();
+                responses.extend((watcher == 0 || exists(watcher)).then_some(response));
+            }
+        }
+        self.held.shrink(bytes);
+        if self.items.is_empty() {
+            self.items.shrink_to(16);
+        }
+        responses
+    }
+
+    pub fn pending_events(&self) -> usize {
+        let events = self.items.iter().map(|item| match item {
+            Item::Response(_, response) => response.events().len(),
+            Item::Replay(_) => 0,
+        });
+        events.sum()
+    }
+}

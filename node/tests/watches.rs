@@ -1,0 +1,276 @@
+//! Watches on the wire, and what only large values or many keys bring about. Faults are the
+//! simulator's, the details of answers those of `cargo xtask differential`.
+
+use crate::lone::{Lone, next, until};
+use futures_util::future::join_all;
+use pb::watch_request::RequestUnion;
+use quorate_api::{client, etcdserverpb as pb};
+use std::io::{BufRead, BufReader};
+use tokio::sync::mpsc::{Sender, channel};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
+
+pub struct Watching {
+    requests: Sender<pb::WatchRequest>,
+    responses: tonic::Streaming<pb::WatchResponse>,
+}
+
+pub fn all_from(start_revision: i64) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest {
+        range_end: "\0".into(),
+        start_revision,
+        ..Default::default()
+    }
+}
+
+impl Watching {
+    /// On a connection of its own.
+    pub async fn open(lone: &Lone, first: pb::WatchCreateRequest) -> Self {
+        let endpoint = Endpoint::from_shared(format!("http://{}", lone.node.client_addrs()[0]));
+        let mut stub = client::watch(endpoint.expect("an address").connect_lazy());
+        let (requests, sent) = channel(1);
+        let responses = stub
+            .watch(ReceiverStream::new(sent))
+            .await
+            .expect("a stream")
+            .into_inner();
+        let mut this = Self {
+            requests,
+            responses,
+        };
+        assert!(this.ask(RequestUnion::CreateRequest(first)).await.created);
+        this
+    }
+
+    async fn ask(&mut self, request: RequestUnion) -> pb::WatchResponse {
+        let request_union = Some(request);
+        self.requests
+            .send(pb::WatchRequest { request_union })
+            .await
+            .expect("an open stream");
+        next(&mut self.responses).await
+    }
+
+    /// Those of the next response, as `PUT key@revision`.
+    pub async fn events(&mut self) -> Vec<String> {
+        let events = next(&mut self.responses)
+            .await
+            .events
+            .into_iter()
+            .map(|event| {
+                let (kind, kv) = (event.r#type().as_str_name(), event.kv.unwrap_or_default());
+                format!("{kind} {}@{}", kv.key.escape_ascii(), kv.mod_revision)
+            });
+        events.collect()
+    }
+}
+
+pub async fn delete_all(lone: &Lone) {
+    let all = pb::DeleteRangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        prev_kv: false,
+    };
+    client::kv(lone.channel.clone())
+        .delete_range(all)
+        .await
+        .expect("a deletion");
+}
+
+#[tokio::test]
+async fn an_id_is_taken_until_its_watcher_is_canceled() {
+    let lone = Lone::new().await;
+    let one = || pb::WatchCreateRequest {
+        watch_id: 1,
+        ..all_from(0)
+    };
+    let mut watching = Watching::open(&lone, one()).await;
+    for id in [0, 2] {
+        assert_eq!(
+            watching
+                .ask(RequestUnion::CreateRequest(all_from(0)))
+                .await
+                .watch_id,
+            id
+        );
+    }
+    let twice = watching.ask(RequestUnion::CreateRequest(one())).await;
+    assert_eq!(
+        twice.cancel_reason,
+        "mvcc: duplicate watch ID provided on the WatchStream"
+    );
+    assert!(
+        watching
+            .ask(RequestUnion::CancelRequest(pb::WatchCancelRequest {
+                watch_id: 1
+            }))
+            .await
+            .canceled
+    );
+    assert_eq!(
+        watching
+            .ask(RequestUnion::CreateRequest(one()))
+            .await
+            .watch_id,
+        1
+    );
+    let progress = watching
+        .ask(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}))
+        .await;
+    assert_eq!(
+        (progress.watch_id, progress.header.unwrap().revision),
+        (-1, 1)
+    );
+    assert_eq!(lone.metric("etcd_debugging_mvcc_watcher_total"), 3);
+    drop(watching);
+    until("watchers end with their stream", async || {
+        lone.metric("etcd_debugging_mvcc_watcher_total") == 0
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn g13_a_watcher_that_reads_nothing_delays_nobody_and_misses_nothing() {
+    let lone = Lone::new().await;
+    let mut slow = Watching::open(&lone, all_from(0)).await;
+    let mut quick = Watching::open(&lone, all_from(0)).await;
+    let (mut all, mut late) = (Vec::new(), Vec::new());
+    for _ in 0..30 {
+        lone.put("a", 1 << 20, 0).await;
+        all.extend(quick.events().await);
+    }
+    assert_eq!(lone.metric("etcd_debugging_mvcc_slow_watcher_total"), 1);
+    assert!(lone.metric("etcd_debugging_mvcc_pending_events_total") <= 4);
+    while late.len() < 30 {
+        late.extend(slow.events().await);
+    }
+    assert_eq!(late, all);
+}
+
+#[tokio::test]
+async fn g03_a_large_response_comes_in_marked_fragments_if_the_watcher_allows() {
+    let lone = Lone::new().await;
+    join_all(["a", "b", "c"].map(|key| lone.put(key, 900 << 10, 0))).await;
+    for (fragment, pieces) in [(true, &[(2, true), (1, false)][..]), (false, &[(3, false)])] {
+        let mut watching = Watching::open(
+            &lone,
+            pb::WatchCreateRequest {
+                fragment,
+                ..all_from(1)
+            },
+        )
+        .await;
+        for piece in pieces {
+            let response = next(&mut watching.responses).await;
+            assert_eq!((response.events.len(), response.fragment), *piece);
+        }
+    }
+}
+
+#[tokio::test]
+async fn g10_a_large_deletion_is_told_key_by_key_also_after_compaction_and_restart() {
+    let lone = Lone::new().await;
+    let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
+    for some in keys.chunks(500) {
+        join_all(some.iter().map(|key| lone.put(key, 0, 0))).await;
+    }
+    let expected: Vec<String> = keys
+        .iter()
+        .map(|key| format!("DELETE {key}@5002"))
+        .collect();
+    let mut live = Watching::open(&lone, all_from(0)).await;
+    delete_all(&lone).await;
+    assert_eq!(live.events().await, expected);
+    let compact = pb::CompactionRequest {
+        revision: 5002,
+        physical: true,
+    };
+    client::kv(lone.channel.clone())
+        .compact(compact)
+        .await
+        .unwrap();
+    let lone = lone.restarted().await;
+    assert_eq!(
+        live.responses.message().await.unwrap_err().message(),
+        "etcdserver: server stopped"
+    );
+    assert_eq!(
+        Watching::open(&lone, all_from(5002)).await.events().await,
+        expected
+    );
+    let mut too_early = Watching::open(&lone, all_from(5001)).await;
+    assert_eq!(next(&mut too_early.responses).await.compact_revision, 5002);
+}
+
+#[tokio::test]
+async fn a_streamed_range_is_the_plain_one_in_growing_pages() {
+    let lone = Lone::new().await;
+    join_all((0..100).map(async |number| lone.put(&format!("{number}"), 1, 0).await)).await;
+    let mut kv = client::kv(lone.channel.clone());
+    for (limit, sizes) in [(0, &[10, 20, 40, 30][..]), (30, &[10, 20]), (3, &[3])] {
+        let request = pb::RangeRequest {
+            key: "0".into(),
+            range_end: "a".into(),
+            limit,
+            ..Default::default()
+        };
+        let mut pages = kv.range_stream(request.clone()).await.unwrap().into_inner();
+        let mut whole = pb::RangeResponse::default();
+        for size in sizes {
+            let page = next(&mut pages).await.range_response.unwrap();
+            assert_eq!((page.kvs.len(), whole.header), (*size, None));
+            whole = pb::RangeResponse {
+                kvs: [whole.kvs, page.kvs].concat(),
+                ..page
+            };
+        }
+        assert_eq!(pages.message().await.unwrap(), None);
+        assert_eq!(whole, kv.range(request).await.unwrap().into_inner());
+    }
+}
+
+#[tokio::test]
+async fn over_plain_http_a_key_is_swapped_by_its_etag_and_watched_until_it_expires() {
+    let lone = Lone::new().await;
+    let put = |condition| {
+        lone.http(
+            &format!("PUT /key/a HTTP/1.0\r\n{condition}"),
+            r#"{"value":""}"#,
+        )
+    };
+    assert!(put("If-None-Match: *").contains("etag: \"2\""));
+    assert!(put("If-None-Match: *").starts_with("HTTP/1.0 412"));
+    assert!(put("If-Match: \"2\"").contains("etag: \"3\""));
+    assert!(
+        lone.http("DELETE /key/a HTTP/1.0\r\nIf-Match: \"2\"", "")
+            .starts_with("HTTP/1.0 412")
+    );
+    lone.http(
+        "PUT /key/a?ttl=600 HTTP/1.0\r\nIf-None-Match: *",
+        r#"{"value":""}"#,
+    );
+    let leases = lone.http("POST /v3/lease/leases HTTP/1.0", "");
+    assert!(
+        leases.contains("header") && !leases.contains("ID"),
+        "{leases}"
+    );
+    lone.http("PUT /key/a?ttl=1 HTTP/1.0", r#"{"value":""}"#);
+    let lines = BufReader::new(lone.send("GET /watch/a HTTP/1.0\r\nLast-Event-ID: 2", "")).lines();
+    let told = lines.filter_map(|line| {
+        let data: serde_json::Value =
+            serde_json::from_str(line.unwrap().strip_prefix("data:")?).unwrap();
+        Some(format!(
+            "{} {}",
+            data["revision"],
+            data["events"][0]["type"].as_str()?
+        ))
+    });
+    assert_eq!(
+        told.take(3).collect::<Vec<_>>(),
+        ["3 put", "4 put", "5 delete"]
+    );
+    until("the stream ends with its client", async || {
+        lone.metric("etcd_debugging_mvcc_watch_stream_total") == 0
+    })
+    .await;
+}

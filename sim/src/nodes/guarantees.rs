@@ -1,0 +1,123 @@
+//! Whether a watcher was told exactly what has happened: G1 to G14 of `docs/scenarios.md`.
+//!
+//! What has happened is the difference between one copied revision and the next, which were read by
+//! ranges. Must not know: the node.
+
+use super::history::{Entry, Keys};
+use crate::violation::{Violation, ensure};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub revision: i64,
+    pub key: String,
+    pub before: Option<Entry>,
+    pub after: Option<Entry>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Heard {
+    Created(i64),
+    Events(Vec<Change>),
+    Progress(i64),
+    Compacted(i64),
+}
+
+/// One watcher on one stream.
+#[derive(Clone, Debug, Default)]
+pub struct Watched {
+    /// `None`: all.
+    pub key: Option<String>,
+    /// 0: from its creation on.
+    pub start: i64,
+    pub prev_kv: bool,
+    pub no_put: bool,
+    pub no_delete: bool,
+    pub heard: Vec<Heard>,
+}
+
+impl Watched {
+    /// Where a client would resume after so many responses.
+    pub fn next_after(&self, responses: usize) -> i64 {
+        match self.heard[..responses].last() {
+            Some(Heard::Created(revision)) if self.start == 0 => revision + 1,
+            Some(Heard::Created(_)) | None => self.start,
+            Some(Heard::Events(changes)) => changes.last().map_or(0, |last| last.revision + 1),
+            Some(Heard::Progress(revision)) => revision + 1,
+            Some(Heard::Compacted(first)) => *first,
+        }
+    }
+
+    fn expected(&self, revisions: &BTreeMap<i64, Keys>, from: i64, until: i64) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (&revision, after) in revisions.range(from.max(2)..until.max(2)) {
+            let before = &revisions[&(revision - 1)];
+            for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+                let (before, after) = (before.get(key), after.get(key));
+                let is_filtered = if after.is_some() {
+                    self.no_put
+                } else {
+                    self.no_delete
+                };
+                if before != after && !is_filtered && self.key.as_ref().is_none_or(|own| own == key)
+                {
+                    let (before, after) =
+                        (before.filter(|_| self.prev_kv).cloned(), after.cloned());
+                    changes.push(Change {
+                        revision,
+                        key: key.clone(),
+                        before,
+                        after,
+                    });
+                }
+            }
+        }
+        changes
+    }
+}
+
+/// `compactions` are the revisions at which somebody has asked for one.
+pub fn judge(
+    watched: &Watched,
+    revisions: &BTreeMap<i64, Keys>,
+    compactions: &BTreeSet<i64>,
+) -> Result<(), Violation> {
+    for (at, heard) in watched.heard.iter().enumerate() {
+        let (from, until) = (watched.next_after(at), watched.next_after(at + 1));
+        let story = || {
+            format!(
+                "a watcher of {:?} that was to go on at {from} hears {heard:?}",
+                watched.key
+            )
+        };
+        let has_ended = matches!(watched.heard[..at].last(), Some(Heard::Compacted(_)));
+        let is_in_order =
+            matches!(heard, Heard::Created(_)) == (at == 0) && !has_ended && from <= until;
+        ensure(is_in_order, "watch-ordered", story)?;
+        let (found, property) = match heard {
+            Heard::Created(_) => continue,
+            Heard::Compacted(first) => {
+                ensure(
+                    *first > from && compactions.contains(first),
+                    "watch-resumable",
+                    story,
+                )?;
+                continue;
+            }
+            Heard::Progress(_) => (&[][..], "watch-progress"),
+            Heard::Events(changes) => (&changes[..], "watch-reliable"),
+        };
+        let mut expected = watched.expected(revisions, from, until);
+        for (expected, found) in expected.iter_mut().zip(found) {
+            // G8: what a key was before the compacted revision is gone.
+            expected
+                .before
+                .take_if(|_| found.before.is_none() && compactions.contains(&found.revision));
+        }
+        let is_true = expected == found && revisions.contains_key(&(until - 1));
+        ensure(is_true, property, || {
+            format!("{}, and not {expected:?}", story())
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,152 @@
+//! Clients that hold leases: each attaches a key, keeps the lease alive at any member, in time or
+//! too late, and gives it up. No member may end it before the time that the holder was promised.
+
+use super::clients::{failure, put};
+use super::history::{Answer, Call, Request};
+use super::world::{World, sleep_ms};
+use crate::mixture::one_of;
+use crate::violation::{Violation, ensure};
+use quorate_node::client::Terms;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::kv::{Interval, LeaseId, Put, RangeRequest};
+
+/// Of the keys that have a lease.
+const PREFIX: &str = "kl";
+
+pub fn run(world: &World, tape: &mut Tape) {
+    while world.pause(tape, 500) {
+        hold(world, tape);
+    }
+}
+
+fn hold(world: &World, tape: &mut Tape) -> Option<()> {
+    let (mut machine, mut asked_ms) = (world.any_machine(tape), world.now_ms());
+    let ttl = one_of(tape, &[0, 3, 6]);
+    let (_, id, ttl) = machine.ask(move |client| async move {
+        client
+            .call(Terms::default())
+            .grant(LeaseId(0), ttl)
+            .await
+            .ok()
+    })??;
+    let attached = attach(world, id, tape)?;
+    let ttl_ms = 1000 * ttl;
+    loop {
+        world.summary.lock().lease_promises += 1;
+        let promised_ms = asked_ms + ttl_ms;
+        machine.note(&format!("promises lease {id} until {promised_ms} ms"));
+        loop {
+            // In time, or about when it becomes idle, or about when it expires.
+            let last_ms = promised_ms.saturating_sub(world.now_ms() + 1);
+            let early_ms = tape.below(ttl_ms / 2);
+            sleep_ms(one_of(tape, &[early_ms, early_ms, ttl_ms / 2, last_ms]).min(last_ms));
+            check_alive(world, id, attached, promised_ms);
+            sleep_ms(tape.between(1, 150));
+            if !world.has_faults() || tape.chance(50) {
+                return None;
+            }
+            if tape.chance(400) {
+                machine = world.any_machine(tape);
+            }
+            asked_ms = world.now_ms();
+            let renewed = machine.ask(move |client| async move {
+                client.call(Terms::default()).keep_alive(id).await
+            });
+            if let Some(Ok((_, ttl))) = renewed {
+                let is_early = ttl.is_none() && world.now_ms() < promised_ms;
+                let what = || format!("{} says that lease {id} has ended", machine.name);
+                world.observer.ensure(!is_early, "lease-never-early", what);
+                ttl?;
+                break;
+            }
+        }
+    }
+}
+
+/// Puts a key on the lease, and tells the history that it will be deleted. Returns its revision.
+fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
+    let (key, value) = (format!("{PREFIX}{lease}"), "leased+0".to_owned());
+    let (began_ns, leased) = (
+        world.threads.now_ns(),
+        Put {
+            lease,
+            ..put(key.clone(), &value)
+        },
+    );
+    let machine = world.any_machine(tape);
+    let (answer, revision) = match machine
+        .ask(|client| async move { client.call(Terms::default()).put(leased).await })
+    {
+        Some(Ok((revision, _))) => (
+            Answer::Put {
+                revision: revision.0,
+            },
+            Some(revision.0),
+        ),
+        Some(Err(error)) => (failure(&error), None),
+        None => (Answer::Unknown("no answer".to_owned()), None),
+    };
+    let calls = [
+        (
+            Request::Put {
+                keys: vec![key.clone()],
+                value,
+                reading: 0,
+            },
+            answer,
+        ),
+        (
+            Request::Delete { key: Some(key) },
+            Answer::Unknown("it expires".to_owned()),
+        ),
+    ];
+    let ended_ns = world.threads.now_ns();
+    world
+        .calls
+        .lock()
+        .extend(calls.map(|(request, answer)| Call {
+            began_ns,
+            ended_ns,
+            request,
+            answer,
+        }));
+    revision
+}
+
+fn check_alive(world: &World, id: LeaseId, attached: i64, promised_ms: u64) {
+    for machine in &world.machines {
+        let has_ended = machine
+            .reader()
+            .is_some_and(|it| it.revision().0 >= attached && it.lease(id).is_none());
+        world.observer.ensure(
+            !has_ended || world.now_ms() >= promised_ms,
+            "lease-never-early",
+            || {
+                format!(
+                    "lease {id} has ended on {} before {promised_ms} ms",
+                    machine.name
+                )
+            },
+        );
+    }
+}
+
+/// Whether all leases have expired, and their keys with them.
+pub fn have_ended(world: &World) -> Result<(), Violation> {
+    let leased = RangeRequest {
+        count_only: true,
+        ..RangeRequest::new(Interval::prefix(PREFIX.into()))
+    };
+    for (_, machine) in world.members().iter().filter(|_| world.options.holders > 0) {
+        let left = machine
+            .reader()
+            .map(|it| (it.leases(), it.range(&leased).map(|it| it.count)));
+        ensure(left == Some((Vec::new(), Ok(0))), "lease-expires", || {
+            format!(
+                "{} still has these leases, and so many keys: {left:?}",
+                machine.name
+            )
+        })?;
+    }
+    Ok(())
+}

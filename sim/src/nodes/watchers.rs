@@ -1,0 +1,152 @@
+//! Clients that watch: a few watchers on one stream, for some seconds at one member, then at the
+//! next from where they were. They read slowly now and then, and ask for progress.
+
+use super::clients::{entry, interval};
+use super::guarantees::{Change, Heard, Watched};
+use super::machine::Machine;
+use super::world::{Stage, World, sleep_ms};
+use crate::mixture::one_of;
+use crate::violation::{Violation, ensure};
+use quorate_node::client::Terms;
+use quorate_node::internals::env::sim::Tape;
+use quorate_node::internals::env::{Clock, Rng, within};
+use quorate_node::internals::kv::{Event, Revision};
+use quorate_node::internals::service::{News, Watch, WatchResponse};
+use quorate_raft::mark;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub fn run(world: &World, tape: &mut Tape) {
+    let mut watchers = vec![Watched::default(); tape.between(1, 3) as usize];
+    while world.stage() != Stage::Quiet {
+        sleep_ms(tape.between(1, 500));
+        let newest = world.revisions.lock().len() as u64;
+        for watched in &mut watchers {
+            let resumed = watched.next_after(watched.heard.len());
+            let any = tape.below(newest + 30).cast_signed();
+            *watched = Watched {
+                key: tape
+                    .chance(400)
+                    .then(|| format!("k{}", tape.below(world.options.keys))),
+                start: one_of(tape, &[0, any, resumed, resumed, resumed]),
+                prev_kv: tape.chance(500),
+                no_put: tape.chance(100),
+                no_delete: tape.chance(100),
+                heard: Vec::new(),
+            };
+        }
+        let (machine, ms) = (world.any_machine(tape), tape.below(7000));
+        watchers = session(world, machine, watchers, ms, tape.next_u64());
+    }
+}
+
+/// A watcher at a member that serves gets as far as the last revision that was copied.
+pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
+    let start = world.revisions.lock().len() as i64;
+    let watchers = session(
+        world,
+        machine,
+        vec![Watched {
+            start,
+            ..Watched::default()
+        }],
+        50,
+        0,
+    );
+    ensure(
+        watchers[0].next_after(watchers[0].heard.len()) > start,
+        "watch-reliable",
+        || {
+            format!(
+                "{} does not tell of revision {start}: {watchers:?}",
+                machine.name
+            )
+        },
+    )
+}
+
+/// Returns the watchers with what they have heard. That is recorded at once: the process may die.
+fn session(
+    world: &World,
+    machine: &Machine,
+    watchers: Vec<Watched>,
+    ms: u64,
+    seed: u64,
+) -> Vec<Watched> {
+    let (record, clock) = (Arc::clone(&world.watched), Arc::clone(&machine.clock));
+    let first = record.lock().len();
+    let ours = first..first + watchers.len();
+    record.lock().extend(watchers.clone());
+    machine.ask(move |client| async move {
+        let (stream, mut tape) = (client.call(Terms::default()).watch().ok()?, Tape::new(seed));
+        for watched in &watchers {
+            let Watched {
+                start,
+                prev_kv,
+                no_put,
+                no_delete,
+                ..
+            } = *watched;
+            let (start, progress_notify) = (Revision(start), tape.chance(500));
+            let all = Watch::new(interval(watched.key.clone()));
+            stream
+                .create(Watch {
+                    start,
+                    prev_kv,
+                    no_put,
+                    no_delete,
+                    progress_notify,
+                    ..all
+                })
+                .await
+                .ok()?;
+        }
+        let listen = async {
+            loop {
+                for response in stream.next().await.ok()? {
+                    note(&response, &mut record.lock()[first..][..watchers.len()])?;
+                }
+                if ms > 100 && tape.chance(100) {
+                    clock.timer(Duration::from_millis(tape.below(2000))).await;
+                }
+                if tape.chance(200) {
+                    stream.request_progress();
+                }
+            }
+        };
+        within::<Option<()>>(&*clock, Duration::from_millis(ms), listen).await
+    });
+    world.watched.lock()[ours].to_vec()
+}
+
+/// `None` when the member has had no room for a watcher.
+fn note(response: &WatchResponse, watchers: &mut [Watched]) -> Option<()> {
+    let heard = match &response.news {
+        News::Created => Heard::Created(response.revision.0),
+        News::Progress => Heard::Progress(response.revision.0),
+        News::Compacted(first) => Heard::Compacted(first.0),
+        News::Events { events, .. } => {
+            Heard::Events(events.iter().map(|it| change(&it.event)).collect())
+        }
+        News::Rejected(_) | News::Canceled => return None,
+    };
+    for (id, watched) in (0..).zip(watchers) {
+        let is_open = !matches!(watched.heard.last(), None | Some(Heard::Compacted(_)));
+        if response.id == id || (response.id < 0 && is_open) {
+            let is_late = matches!(heard, Heard::Compacted(_)) && watched.heard.len() > 1;
+            mark!("watch: overtaken by a compaction", is_late);
+            watched.heard.push(heard.clone());
+        }
+    }
+    Some(())
+}
+
+fn change(event: &Event) -> Change {
+    let (key, after) = entry(&event.kv);
+    Change {
+        revision: after.modified,
+        key,
+        before: event.prev_kv.as_ref().map(|kv| entry(kv).1),
+        after: (!event.is_deletion()).then_some(after),
+    }
+}
