@@ -10,6 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::commands;
 use crate::endpoints::Endpoints;
+use crate::login::LoginArgs;
 use crate::security::TlsArgs;
 
 /// Time a client command may take when `--timeout` is not given.
@@ -65,6 +66,9 @@ pub struct Common {
     /// Longest time the whole command may take, such as 500ms, 5s or 2m; a bare number is seconds.
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub timeout: Option<Duration>,
+    /// Who asks.
+    #[command(flatten)]
+    pub login: LoginArgs,
     /// TLS.
     #[command(flatten)]
     pub tls: TlsArgs,
@@ -104,6 +108,20 @@ pub enum Command {
     Txn(commands::txn::TxnArgs),
     /// Drop the history before a revision.
     Compact(commands::compact::CompactArgs),
+    /// Print the changes of keys as they happen.
+    Watch(commands::watch::WatchArgs),
+    /// Grant, keep alive, show and revoke leases.
+    Lease(commands::lease::LeaseArgs),
+    /// Hold a lock, perhaps while a command runs.
+    Lock(commands::lock::LockArgs),
+    /// Stand in an election, or follow it.
+    Elect(commands::lock::ElectArgs),
+    /// Show and change users.
+    User(commands::auth::UserArgs),
+    /// Show and change roles and their permissions.
+    Role(commands::auth::RoleArgs),
+    /// Switch authentication on or off.
+    Auth(commands::auth::AuthArgs),
     /// Show and change who is in the cluster.
     Member(commands::member::MemberArgs),
     /// Hand leadership to another voter.
@@ -147,6 +165,13 @@ impl Command {
             Command::List(_) => "list",
             Command::Txn(_) => "txn",
             Command::Compact(_) => "compact",
+            Command::Watch(_) => "watch",
+            Command::Lease(_) => "lease",
+            Command::Lock(_) => "lock",
+            Command::Elect(_) => "elect",
+            Command::User(_) => "user",
+            Command::Role(_) => "role",
+            Command::Auth(_) => "auth",
             Command::Member(_) => "member",
             Command::MoveLeader(_) => "move-leader",
             Command::Status(_) => "status",

@@ -10,14 +10,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_api::client::{self as api, Error, may_have_happened};
+use quorate_api::etcdserverpb::MemberListRequest;
 use quorate_api::tls::ClientTls;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::args::Common;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
+use crate::login::{Channel, Login};
 
 /// A member that does not accept a connection within this time counts as down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +31,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 pub struct Client {
     endpoints: Endpoints,
     tls: Option<ClientTls>,
+    login: Login,
     limit: Duration,
     deadline: Instant,
 }
@@ -42,6 +44,7 @@ impl Client {
         Ok(Client {
             endpoints: common.endpoints.clone(),
             tls: common.tls.client()?,
+            login: Login::new(&common.login)?,
             limit,
             deadline: Instant::now() + limit,
         })
@@ -54,6 +57,37 @@ impl Client {
             deadline: Instant::now() + self.limit,
             ..self.clone()
         }
+    }
+
+    /// For a command that runs long: the whole time limit again, and a new token.
+    pub fn afresh(&self) -> Client {
+        self.login.forget();
+        self.renewed(self.endpoints.clone())
+    }
+
+    /// A connection to a member that serves, for a call that waits without a limit.
+    pub async fn connect(&self, what: &str) -> Result<Channel, Failure> {
+        let serving = async |channel: Channel| {
+            let request = MemberListRequest { linearizable: true };
+            let listed = api::cluster(channel.clone()).member_list(request).await;
+            listed.map(|_| Response::new(channel))
+        };
+        self.afresh().read(what, serving).await
+    }
+
+    /// Opens a stream. Its member is pinged only for as long as the channel is kept too.
+    pub async fn open<T>(
+        &self,
+        what: &str,
+        call: impl AsyncFn(Channel) -> Result<Response<T>, Status>,
+    ) -> Result<(T, Channel), Failure> {
+        let both =
+            async |channel: Channel| Ok(call(channel.clone()).await?.map(|it| (it, channel)));
+        self.afresh().read(what, both).await
+    }
+
+    pub fn refusal(&self, what: &str, status: &Status) -> Failure {
+        refusal(what, self.endpoints.to_string(), status)
     }
 
     pub fn endpoints(&self) -> &Endpoints {
@@ -108,9 +142,13 @@ impl Client {
         // One member that hangs must leave time to ask the others.
         let share = self.limit / u32::try_from(self.endpoints.as_slice().len()).unwrap_or(u32::MAX);
         let until = (Instant::now() + share).min(self.deadline);
+        let call = async |channel| call(self.login.on(channel).await?).await;
         match timeout_at(until, client.read(call)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(Error::Refused { status, .. } | Error::OutcomeUnknown { status, .. })) => {
+                if status.code() == tonic::Code::Unauthenticated {
+                    self.login.forget();
+                }
                 Err(Status::new(status.code(), understood(status.message())))
             }
             Ok(Err(Error::Unreachable { mut tried })) => {
@@ -143,6 +181,12 @@ impl Client {
             .map_err(|status| Failure::usage(format!("{what}: {}", status.message())))?;
         let sent = AtomicBool::new(false);
         let once = async |channel| {
+            // Whatever becomes of the login, the change has not been sent.
+            let channel = self
+                .login
+                .on(channel)
+                .await
+                .map_err(|it| Status::unauthenticated(it.message()))?;
             sent.store(true, Ordering::Relaxed);
             call(channel).await
         };
@@ -176,8 +220,8 @@ impl Client {
             endpoints,
             tls: self.tls.clone(),
             connect_timeout: left.min(CONNECT_TIMEOUT),
-            // The deadline of the whole command is kept here and covers this as well.
-            request_timeout: self.limit.saturating_mul(2),
+            // The deadline of the whole command is kept here, and a lock is awaited for ever.
+            request_timeout: Duration::from_secs(u32::MAX.into()),
         };
         api::Client::new(&options).map_err(|error| Status::invalid_argument(error.to_string()))
     }
@@ -216,7 +260,7 @@ fn understood(message: &str) -> &str {
 /// Whether a read may be asked of another member: the error speaks of this one, or of the moment.
 fn may_ask_another(status: &Status) -> bool {
     let learner = status.message().contains("rpc not supported for learner");
-    learner || may_have_happened(status)
+    learner || status.code() == tonic::Code::Unauthenticated || may_have_happened(status)
 }
 
 fn outcome_unknown(what: &str, endpoint: &str, why: &str) -> Failure {
@@ -304,6 +348,18 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "bad leader transferee",
         "Only a voter can lead; see `quorate member list`.",
+    ),
+    (
+        "user name is empty",
+        "Auth is on. Log in with --user NAME, or show a certificate.",
+    ),
+    (
+        "permission denied",
+        "`quorate user get NAME` and `quorate role get ROLE` show what a user may do.",
+    ),
+    (
+        "root user does not",
+        "Run `quorate user add root` and `quorate user grant-role root root` first.",
     ),
     ("not leader", "Leadership has moved. Run the command again."),
     (

@@ -18,6 +18,8 @@ pub enum Failure {
     OutcomeUnknown(String),
     /// A data directory is damaged, in use, or of another cluster or member. Exit code 4.
     DataDirectory(String),
+    /// A program that we ran for the user has failed, with this exit code.
+    Child(u8, String),
 }
 
 impl Failure {
@@ -37,6 +39,7 @@ impl Failure {
             Failure::Usage(_) => 2,
             Failure::OutcomeUnknown(_) => 3,
             Failure::DataDirectory(_) => 4,
+            Failure::Child(code, _) => *code,
         }
     }
 }
@@ -47,6 +50,7 @@ impl fmt::Display for Failure {
             Failure::Refused(text)
             | Failure::Usage(text)
             | Failure::OutcomeUnknown(text)
+            | Failure::Child(_, text)
             | Failure::DataDirectory(text) => f.write_str(&printable(text)),
         }
     }

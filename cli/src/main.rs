@@ -11,6 +11,7 @@ mod endpoints;
 mod failure;
 mod input;
 mod launch;
+mod login;
 mod output;
 mod security;
 mod txn_script;
@@ -23,8 +24,8 @@ use clap::Parser as _;
 
 use crate::args::{Cli, Command};
 use crate::commands::{
-    compact, completion, del, endpoint_health, get, history, list, member, move_leader, operator,
-    probe, put, status, txn, up, version,
+    auth, compact, completion, del, endpoint_health, get, history, lease, list, lock, member,
+    move_leader, operator, probe, put, status, txn, up, version, watch,
 };
 use crate::failure::Failure;
 
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
                 Failure::Refused(_)
                 | Failure::Usage(_)
                 | Failure::OutcomeUnknown(_)
+                | Failure::Child(..)
                 | Failure::DataDirectory(_) => ExitCode::from(failure.exit_code()),
             }
         }
@@ -94,6 +96,13 @@ fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::List(args) => block_on(list::run(args, &common)),
         Command::Txn(args) => block_on(txn::run(&args, &common)),
         Command::Compact(args) => block_on(compact::run(args, &common)),
+        Command::Watch(args) => block_on(watch::run(args, &common)),
+        Command::Lease(args) => block_on(lease::run(args, &common)),
+        Command::Lock(args) => block_on(lock::lock(args, &common)),
+        Command::Elect(args) => block_on(lock::elect(args, &common)),
+        Command::User(args) => block_on(auth::user(args, &common)),
+        Command::Role(args) => block_on(auth::role(args, &common)),
+        Command::Auth(args) => block_on(auth::run(args, &common)),
         Command::Member(args) => block_on(member::run(args, &common)),
         Command::MoveLeader(args) => block_on(move_leader::run(&args, &common)),
         Command::Status(args) => block_on(status::run(&args, &common)),

@@ -75,6 +75,52 @@ impl Printer {
         self.painted_line(&json_text(value))
     }
 
+    /// Prints records in the format that was asked for; the simple one is their cells, by tabs.
+    pub fn records(
+        &self,
+        heading: &[&str],
+        rows: Vec<Vec<String>>,
+        json: &Value,
+    ) -> Result<(), Failure> {
+        match self.format {
+            Format::Json => self.json(json),
+            Format::Simple => rows.iter().try_for_each(|row| {
+                let cells: Vec<_> = row.iter().map(|cell| printable(cell)).collect();
+                self.painted_line(&cells.join("\t"))
+            }),
+            Format::Table => {
+                let mut table = Table::new(heading);
+                rows.into_iter().for_each(|row| table.row(row));
+                self.table(&table)
+            }
+        }
+    }
+
+    /// Prints a list of names.
+    pub fn names(&self, field: &str, names: &[String]) -> Result<(), Failure> {
+        let rows = names.iter().map(|name| vec![name.clone()]).collect();
+        self.records(&[&field.to_uppercase()], rows, &json!({ field: names }))
+    }
+
+    /// Says that a change was made.
+    pub fn done(&self) -> Result<(), Failure> {
+        self.records(
+            &["RESULT"],
+            vec![vec!["OK".to_owned()]],
+            &json!({"result": "OK"}),
+        )
+    }
+
+    /// For a command that prints as things happen.
+    pub fn endless(common: &Common) -> Result<Printer, Failure> {
+        if common.output == Some(Format::Table) {
+            return Err(Failure::usage(
+                "this output has no end, and so no table. Use -o simple or -o json.",
+            ));
+        }
+        Ok(Printer::new(common, Format::Simple))
+    }
+
     pub fn table(&self, table: &Table) -> Result<(), Failure> {
         self.raw(table.to_string().as_bytes())
     }

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
+pub mod auth;
 pub mod compact;
 pub mod completion;
 pub mod del;
 pub mod endpoint_health;
 pub mod get;
 pub mod history;
+pub mod lease;
 pub mod list;
+pub mod lock;
 pub mod member;
 pub mod move_leader;
 pub mod operator;
@@ -20,6 +23,7 @@ pub mod txn;
 pub mod up;
 pub mod version;
 pub mod wal;
+pub mod watch;
 
 /// What the members that this program runs think of settings, for the operator to check a spec.
 pub fn member_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>, String> {

@@ -1,0 +1,303 @@
+//! `quorate user`, `quorate role` and `quorate auth`.
+
+use clap::{Args, Subcommand, ValueEnum};
+use quorate_api::client as api;
+use quorate_api::{authpb, etcdserverpb as pb};
+use serde_json::{Value, json};
+use std::io::IsTerminal;
+
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::{Interval, KeyRange, read_stdin};
+use crate::output::{Printer, escaped};
+
+/// Makes one call of the Auth service, as a `read` or as a `write`.
+macro_rules! call {
+    ($client:ident.$how:ident($what:expr), $method:ident, $request:expr) => {{
+        let (what, request) = ($what.to_owned(), $request);
+        let call = async |channel| api::auth(channel).$method(request.to_owned()).await;
+        $client.afresh().$how(&what, call).await?
+    }};
+}
+
+/// Options of `user`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate user add ada < password.txt
+  quorate user add app --no-password       for a certificate with this common name
+  quorate user grant-role ada reader")]
+pub struct UserArgs {
+    #[command(subcommand)]
+    verb: UserVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum UserVerb {
+    /// Add a user, with the password from standard input.
+    Add {
+        name: String,
+        /// It shows a certificate instead.
+        #[arg(long)]
+        no_password: bool,
+    },
+    /// Set a password, from standard input. The user's tokens become void.
+    Passwd { name: String },
+    /// Show the roles of a user.
+    Get { name: String },
+    /// List all users.
+    List,
+    /// Delete a user.
+    Delete { name: String },
+    /// Give a user a role.
+    GrantRole { name: String, role: String },
+    /// Take a role from a user.
+    RevokeRole { name: String, role: String },
+}
+
+/// Options of `role`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate role add reader
+  quorate role grant-permission reader read app/ --prefix
+  quorate role get reader")]
+pub struct RoleArgs {
+    #[command(subcommand)]
+    verb: RoleVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum RoleVerb {
+    /// Add a role without permissions.
+    Add { name: String },
+    /// Show the permissions of a role.
+    Get { role: String },
+    /// List all roles.
+    List,
+    /// Delete a role, and take it from all users.
+    Delete { role: String },
+    /// Let a role read or write keys.
+    GrantPermission {
+        name: String,
+        access: Access,
+        #[command(flatten)]
+        range: KeyRange,
+    },
+    /// Take back the permission for exactly these keys.
+    RevokePermission {
+        role: String,
+        #[command(flatten)]
+        range: KeyRange,
+    },
+}
+
+/// Numbered as on the wire.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Access {
+    Read = 0,
+    Write = 1,
+    Readwrite = 2,
+}
+
+/// Options of `auth`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate user add root < password.txt
+  quorate user grant-role root root
+  quorate auth enable")]
+pub struct AuthArgs {
+    #[command(subcommand)]
+    verb: AuthVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum AuthVerb {
+    /// From now on every call needs a user.
+    Enable,
+    /// From now on everybody may do everything.
+    Disable,
+    /// Say which it is.
+    Status,
+}
+
+pub async fn run(args: AuthArgs, common: &Common) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    match args.verb {
+        AuthVerb::Enable => _ = call!(client.write("auth"), auth_enable, pb::AuthEnableRequest {}),
+        AuthVerb::Disable => {
+            _ = call!(
+                client.write("auth"),
+                auth_disable,
+                pb::AuthDisableRequest {}
+            )
+        }
+        AuthVerb::Status => {
+            let status = call!(client.read("auth"), auth_status, pb::AuthStatusRequest {});
+            let word = if status.enabled {
+                "enabled"
+            } else {
+                "disabled"
+            };
+            let json = json!({"enabled": status.enabled, "revision": status.auth_revision});
+            return printer.records(&["AUTH"], vec![vec![word.to_owned()]], &json);
+        }
+    }
+    printer.done()
+}
+
+pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let hashed_password = String::new();
+    match args.verb {
+        UserVerb::Add { name, no_password } => {
+            let password = if no_password {
+                String::new()
+            } else {
+                read_password()?
+            };
+            let options = Some(authpb::UserAddOptions { no_password });
+            call!(
+                client.write(name),
+                user_add,
+                pb::AuthUserAddRequest {
+                    name,
+                    password,
+                    options,
+                    hashed_password
+                }
+            );
+        }
+        UserVerb::Passwd { name } => {
+            let password = read_password()?;
+            call!(
+                client.write(name),
+                user_change_password,
+                pb::AuthUserChangePasswordRequest {
+                    name,
+                    password,
+                    hashed_password
+                }
+            );
+        }
+        UserVerb::Get { name } => {
+            let user = call!(client.read(name), user_get, pb::AuthUserGetRequest { name });
+            return printer.names("roles", &user.roles);
+        }
+        UserVerb::List => {
+            let all = call!(client.read("users"), user_list, pb::AuthUserListRequest {});
+            return printer.names("users", &all.users);
+        }
+        UserVerb::Delete { name } => {
+            call!(
+                client.write(name),
+                user_delete,
+                pb::AuthUserDeleteRequest { name }
+            );
+        }
+        UserVerb::GrantRole { name: user, role } => {
+            call!(
+                client.write(user),
+                user_grant_role,
+                pb::AuthUserGrantRoleRequest { user, role }
+            );
+        }
+        UserVerb::RevokeRole { name, role } => {
+            call!(
+                client.write(name),
+                user_revoke_role,
+                pb::AuthUserRevokeRoleRequest { name, role }
+            );
+        }
+    }
+    printer.done()
+}
+
+pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    match args.verb {
+        RoleVerb::Add { name } => {
+            call!(
+                client.write(name),
+                role_add,
+                pb::AuthRoleAddRequest { name }
+            );
+        }
+        RoleVerb::Get { role } => {
+            let role = call!(client.read(role), role_get, pb::AuthRoleGetRequest { role });
+            let (rows, all): (_, Vec<_>) = role.perm.iter().map(show).unzip();
+            let json = json!({"permissions": all});
+            return Printer::new(common, Format::Table).records(&["ACCESS", "KEYS"], rows, &json);
+        }
+        RoleVerb::List => {
+            let all = call!(client.read("roles"), role_list, pb::AuthRoleListRequest {});
+            return printer.names("roles", &all.roles);
+        }
+        RoleVerb::Delete { role } => {
+            call!(
+                client.write(role),
+                role_delete,
+                pb::AuthRoleDeleteRequest { role }
+            );
+        }
+        RoleVerb::GrantPermission {
+            name,
+            access,
+            range,
+        } => {
+            let Interval { key, range_end } = range.interval()?;
+            let perm = Some(authpb::Permission {
+                perm_type: access as i32,
+                key: key.into(),
+                range_end: range_end.into(),
+            });
+            call!(
+                client.write(name),
+                role_grant_permission,
+                pb::AuthRoleGrantPermissionRequest { name, perm }
+            );
+        }
+        RoleVerb::RevokePermission { role, range } => {
+            let Interval { key, range_end } = range.interval()?;
+            let (key, range_end) = (key.into(), range_end.into());
+            call!(
+                client.write(role),
+                role_revoke_permission,
+                pb::AuthRoleRevokePermissionRequest {
+                    role,
+                    key,
+                    range_end
+                }
+            );
+        }
+    }
+    printer.done()
+}
+
+fn show(permission: &authpb::Permission) -> (Vec<String>, Value) {
+    let access = permission.perm_type().as_str_name().to_lowercase();
+    let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
+    let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
+    (vec![access, Interval { key, range_end }.shown()], json)
+}
+
+/// The first line of standard input; never of a terminal, which would show it.
+fn read_password() -> Result<String, Failure> {
+    let input = if std::io::stdin().is_terminal() {
+        Vec::new()
+    } else {
+        read_stdin()?
+    };
+    let line = std::str::from_utf8(&input)
+        .ok()
+        .and_then(|text| text.lines().next());
+    line.filter(|line| !line.is_empty())
+        .map(str::to_owned)
+        .ok_or_else(|| {
+            Failure::usage(
+                "no password was given. Pipe it in as one line of text, or add `< FILE`.",
+            )
+        })
+}

@@ -1,0 +1,204 @@
+//! `quorate lease`: grant, keep alive, show and revoke leases.
+
+use clap::{Args, Subcommand};
+use quorate_api::client as api;
+use quorate_api::etcdserverpb as pb;
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::watch::RETRY_PAUSE;
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::{parse_count, parse_lease};
+use crate::output::{Printer, escaped};
+
+/// Options of `lease`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  id=$(quorate lease grant 30)
+  quorate put worker/7 alive --lease $id     deleted when the lease ends
+  quorate lease keep-alive $id               until it is interrupted
+  quorate lease show $id")]
+pub struct LeaseArgs {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Grant a lease, and print its ID.
+    Grant {
+        /// How long it lasts without a keep-alive.
+        #[arg(value_name = "SECONDS", value_parser = parse_count)]
+        ttl: i64,
+    },
+    /// Renew a lease again and again; fails when it has ended.
+    KeepAlive {
+        #[command(flatten)]
+        lease: Named,
+        /// Renew it once.
+        #[arg(long)]
+        once: bool,
+    },
+    /// Show the seconds that remain of a lease, and its keys.
+    #[command(visible_alias = "timetolive")]
+    Show(Named),
+    /// List all leases.
+    List,
+    /// End a lease, and delete its keys.
+    Revoke(Named),
+}
+
+#[derive(Args, Debug)]
+struct Named {
+    /// The lease, in hexadecimal.
+    #[arg(value_parser = parse_lease)]
+    id: i64,
+}
+
+/// A lease, and what this program has been promised about it.
+#[derive(Clone, Copy)]
+pub struct Held {
+    pub id: i64,
+    ttl: Duration,
+    asked: Instant,
+}
+
+impl Held {
+    pub async fn grant(client: &Client, ttl: i64) -> Result<Self, Failure> {
+        let (asked, request) = (Instant::now(), pb::LeaseGrantRequest { id: 0, ttl });
+        let call = async |channel| api::lease(channel).lease_grant(request).await;
+        let granted = client.write("a new lease", call).await?;
+        Ok(Self::new(granted.id, granted.ttl, asked))
+    }
+
+    fn new(id: i64, ttl: i64, asked: Instant) -> Self {
+        let ttl = Duration::from_secs(ttl.clamp(0, 1 << 34).cast_unsigned());
+        Self { id, ttl, asked }
+    }
+
+    /// `None`: it has ended.
+    async fn renew(client: &Client, id: i64) -> Result<Option<Self>, Failure> {
+        let call = async |channel| {
+            let (asked, once) = (
+                Instant::now(),
+                tokio_stream::once(pb::LeaseKeepAliveRequest { id }),
+            );
+            let mut answers = api::lease(channel)
+                .lease_keep_alive(once)
+                .await?
+                .into_inner();
+            let ttl = answers.message().await?.map_or(0, |answer| answer.ttl);
+            Ok(tonic::Response::new(
+                (ttl > 0).then(|| Self::new(id, ttl, asked)),
+            ))
+        };
+        client
+            .renewed(client.endpoints().clone())
+            .read(&name(id), call)
+            .await
+    }
+
+    /// Returns as soon as the lease may have ended.
+    pub async fn keep_alive(mut self, client: &Client) -> Failure {
+        loop {
+            sleep_until(self.asked + self.ttl / 3).await;
+            match timeout_at(self.asked + self.ttl, Self::renew(client, self.id)).await {
+                Ok(Ok(Some(renewed))) => self = renewed,
+                Ok(Ok(None)) => return ended(self.id),
+                Ok(Err(_)) => {
+                    sleep_until((Instant::now() + RETRY_PAUSE).min(self.asked + self.ttl)).await
+                }
+                Err(_) => {
+                    return Failure::refused(format!(
+                        "{} could not be renewed in time, and may have ended.",
+                        name(self.id)
+                    ));
+                }
+            }
+        }
+    }
+}
+
+pub async fn revoke(client: &Client, id: i64) -> Result<(), Failure> {
+    let call = async |channel| {
+        api::lease(channel)
+            .lease_revoke(pb::LeaseRevokeRequest { id })
+            .await
+    };
+    client.afresh().write(&name(id), call).await.map(drop)
+}
+
+fn name(id: i64) -> String {
+    format!("lease {id:x}")
+}
+
+fn ended(id: i64) -> Failure {
+    Failure::refused(format!(
+        "{} has ended, or never existed. `quorate lease list` shows those there are.",
+        name(id)
+    ))
+}
+
+pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    match args.verb {
+        Verb::Grant { ttl } => {
+            let held = Held::grant(&client, ttl).await?;
+            let id = format!("{:x}", held.id);
+            printer.records(
+                &["ID"],
+                vec![vec![id.clone()]],
+                &json!({"id": id, "ttl": held.ttl.as_secs()}),
+            )
+        }
+        Verb::KeepAlive {
+            lease: Named { id },
+            once,
+        } => {
+            let held = Held::renew(&client, id).await?.ok_or_else(|| ended(id))?;
+            printer.done()?;
+            if once {
+                Ok(())
+            } else {
+                Err(held.keep_alive(&client).await)
+            }
+        }
+        Verb::Show(Named { id }) => {
+            let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+            let call = async |channel| api::lease(channel).lease_time_to_live(request).await;
+            let found = client.read(&name(id), call).await?;
+            if found.ttl < 0 {
+                return Err(ended(id));
+            }
+            let keys: Vec<String> = found.keys.iter().map(|key| escaped(key)).collect();
+            let row = vec![
+                found.ttl.to_string(),
+                found.granted_ttl.to_string(),
+                keys.join(" "),
+            ];
+            let json = json!({"remaining": found.ttl, "ttl": found.granted_ttl, "keys": keys});
+            Printer::new(common, Format::Table).records(
+                &["REMAINING", "TTL", "KEYS"],
+                vec![row],
+                &json,
+            )
+        }
+        Verb::List => {
+            let call = async |channel| {
+                api::lease(channel)
+                    .lease_leases(pb::LeaseLeasesRequest {})
+                    .await
+            };
+            let all = client.read("leases", call).await?.leases;
+            printer.names(
+                "leases",
+                &Vec::from_iter(all.iter().map(|lease| format!("{:x}", lease.id))),
+            )
+        }
+        Verb::Revoke(Named { id }) => revoke(&client, id).await.and_then(|()| printer.done()),
+    }
+}

@@ -1,0 +1,238 @@
+//! `quorate lock` and `quorate elect`: wait for one's turn, and hold it for as long as a lease
+//! lasts.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::RangeRequest;
+use quorate_api::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest};
+use serde_json::json;
+use std::ffi::OsString;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
+
+use super::lease::{Held, revoke};
+use super::watch::{RETRY_PAUSE, needing_leader};
+use crate::args::Common;
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::parse_count;
+use crate::output::{Printer, escaped, key_value};
+
+/// How often a holder looks whether its key is still there.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Options of `lock`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate lock deploy -- ./deploy.sh --all     one at a time, in the order of arrival
+  quorate lock deploy                          until it is interrupted
+
+It waits for ever, or for --timeout, and ends with the command's exit code.
+
+The command is killed when the lease cannot be renewed in time, or $QUORATE_LOCK_KEY is deleted;
+what it has started itself is not. If this program is paused or killed the command runs on, so pass
+$QUORATE_LOCK_REVISION to whatever the lock protects: each holder has a higher one.")]
+pub struct LockArgs {
+    #[command(flatten)]
+    queue: Queue,
+    /// What to run while the lock is held.
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+/// Options of `elect`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate elect primary 10.0.0.7     lead with this value, until it is interrupted
+  quorate elect primary --listen     print the value of each leader")]
+pub struct ElectArgs {
+    #[command(flatten)]
+    queue: Queue,
+    /// What others see while this one leads.
+    #[arg(required_unless_present = "listen")]
+    value: Option<String>,
+    /// Only follow who leads.
+    #[arg(long, short, conflicts_with_all = ["value", "ttl"])]
+    listen: bool,
+}
+
+#[derive(Args, Debug)]
+struct Queue {
+    /// Its keys lie under NAME/.
+    name: String,
+    /// After so long the next one has its turn if this program vanishes.
+    #[arg(long, value_name = "SECONDS", value_parser = parse_count, default_value_t = 10)]
+    ttl: i64,
+}
+
+pub async fn lock(args: LockArgs, common: &Common) -> Result<(), Failure> {
+    hold(&args.queue, String::new(), &args.command, common).await
+}
+
+pub async fn elect(args: ElectArgs, common: &Common) -> Result<(), Failure> {
+    if let Some(value) = args.value {
+        return hold(&args.queue, value, &[], common).await;
+    }
+    let (client, printer, what) = (
+        Client::new(common)?,
+        Printer::endless(common)?,
+        args.queue.name,
+    );
+    let mut last = None;
+    loop {
+        let request = || {
+            needing_leader(LeaderRequest {
+                name: what.clone().into(),
+            })
+        };
+        let open = async |channel| api::election(channel).observe(request()).await;
+        let (mut leaders, _channel) = client.open(&what, open).await?;
+        loop {
+            match leaders.message().await {
+                Ok(Some(leader)) if leader.kv == last => {}
+                Ok(Some(leader)) => {
+                    let kv = last.insert(leader.kv.unwrap_or_default());
+                    printer.records(&[], vec![vec![escaped(&kv.value)]], &key_value(kv, false))?;
+                }
+                Err(status) if !is_passing(&status) => return Err(client.refusal(&what, &status)),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn hold(
+    queue: &Queue,
+    value: String,
+    command: &[OsString],
+    common: &Common,
+) -> Result<(), Failure> {
+    let (client, printer) = (Client::new(common)?, Printer::endless(common)?);
+    let listen = |kind| signal(kind).map_err(|error| Failure::refused(format!("signals: {error}")));
+    let (mut hangup, mut interrupt, mut terminate) = (
+        listen(SignalKind::hangup())?,
+        listen(SignalKind::interrupt())?,
+        listen(SignalKind::terminate())?,
+    );
+    let lease = Held::grant(&client, queue.ttl).await?;
+    let work = async {
+        let request = CampaignRequest {
+            name: queue.name.clone().into(),
+            lease: lease.id,
+            value: value.into(),
+        };
+        let limit = common.timeout.unwrap_or(Duration::MAX);
+        let claim = timeout(limit, campaign(&client, &queue.name, request)).await;
+        let late = |_| {
+            Failure::refused(format!(
+                "{}: our turn did not come within {limit:?}.",
+                queue.name
+            ))
+        };
+        let claim = claim.map_err(late)??;
+        tokio::select! {
+            result = run(command, &claim, &printer) => result,
+            lost = deleted(&client, &claim) => Err(lost),
+        }
+    };
+    let stopped = || match command {
+        [] => Ok(()),
+        _ => Err(Failure::refused("interrupted before the command had ended")),
+    };
+    let result = tokio::select! {
+        result = work => result,
+        lost = lease.keep_alive(&client) => return Err(lost),
+        _ = hangup.recv() => stopped(),
+        _ = interrupt.recv() => stopped(),
+        _ = terminate.recv() => stopped(),
+    };
+    // Should this fail, the lease expires.
+    let _ = revoke(&client, lease.id).await;
+    result
+}
+
+/// Without a command it never ends.
+async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Result<(), Failure> {
+    let key = escaped(&claim.key);
+    let Some((program, args)) = command.split_first() else {
+        let json = json!({"key": key, "revision": claim.rev});
+        printer.records(&[], vec![vec![key]], &json)?;
+        return std::future::pending().await;
+    };
+    let (mut child, program) = (tokio::process::Command::new(program), program.display());
+    child
+        .env("QUORATE_LOCK_KEY", key)
+        .env("QUORATE_LOCK_REVISION", claim.rev.to_string());
+    match child.args(args).kill_on_drop(true).status().await {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => {
+            let code = status.code().and_then(|code| code.try_into().ok());
+            Err(Failure::Child(
+                code.unwrap_or(1),
+                format!("{program} ended with {status}"),
+            ))
+        }
+        Err(error) => Err(Failure::usage(format!(
+            "{program} cannot be started: {error}"
+        ))),
+    }
+}
+
+/// Ends when somebody has broken the lock. A cluster that does not answer is the lease's concern.
+async fn deleted(client: &Client, claim: &LeaderKey) -> Failure {
+    let (what, request) = (
+        escaped(&claim.key),
+        RangeRequest {
+            key: claim.key.clone(),
+            count_only: true,
+            ..RangeRequest::default()
+        },
+    );
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let count = async |channel| api::kv(channel).range(request.clone()).await;
+        let client = client.renewed(client.endpoints().clone());
+        if client
+            .read(&what, count)
+            .await
+            .is_ok_and(|it| it.count == 0)
+        {
+            return Failure::refused(format!("{what} was deleted: our turn is over."));
+        }
+    }
+}
+
+/// With the same lease it may be repeated.
+async fn campaign(
+    client: &Client,
+    what: &str,
+    request: CampaignRequest,
+) -> Result<LeaderKey, Failure> {
+    loop {
+        match api::election(client.connect(what).await?)
+            .campaign(request.clone())
+            .await
+        {
+            Ok(answer) => return Ok(answer.into_inner().leader.unwrap_or_default()),
+            Err(status) if is_passing(&status) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(status) => return Err(client.refusal(what, &status)),
+        }
+    }
+}
+
+/// These services give all errors one code, so the text must tell.
+fn is_passing(status: &tonic::Status) -> bool {
+    let passing = [
+        "leader",
+        "timed out",
+        "server stopped",
+        "too many requests",
+        "auth token",
+    ];
+    let text = status.message();
+    !text.contains("etcdserver: ") || passing.iter().any(|part| text.contains(part))
+}

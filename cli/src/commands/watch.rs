@@ -1,0 +1,122 @@
+//! `quorate watch`: print changes as they happen, and go on at another member without a gap.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::watch_request::RequestUnion;
+use quorate_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use quorate_api::mvccpb::Event;
+use serde_json::json;
+use std::time::Duration;
+use tonic::metadata::MetadataValue;
+
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::{KeyRange, parse_count};
+use crate::output::{Printer, key_value};
+
+/// Before a stream that has broken is opened again.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Options of `watch`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate watch greeting
+  quorate watch app/ --prefix --rev 1 -o json     the whole history, then what comes
+  quorate watch job/done --count 1                wait for one change
+
+When its member goes away, or is silent for 15 s, it goes on at another, without a gap or a
+repetition. It gives up when none answers within --timeout.")]
+pub struct WatchArgs {
+    #[command(flatten)]
+    range: KeyRange,
+    /// Begin at this revision instead of now.
+    #[arg(long, value_name = "REVISION", value_parser = parse_count, default_value_t = 0, hide_default_value = true)]
+    rev: i64,
+    /// Also print what each key was before.
+    #[arg(long)]
+    prev_kv: bool,
+    /// End after so many changes.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+/// A stream that ends when its member is cut off, instead of falling silent.
+pub fn needing_leader<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request
+        .metadata_mut()
+        .insert("hasleader", MetadataValue::from_static("true"));
+    request
+}
+
+pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
+    let interval = args.range.interval()?;
+    let (what, printer, client) = (
+        interval.shown(),
+        Printer::endless(common)?,
+        Client::new(common)?,
+    );
+    let mut left = args.count.unwrap_or(u64::MAX);
+    let mut create = WatchCreateRequest {
+        key: interval.key.into(),
+        range_end: interval.range_end.into(),
+        start_revision: args.rev,
+        prev_kv: args.prev_kv,
+        progress_notify: true,
+        ..WatchCreateRequest::default()
+    };
+    loop {
+        let open = async |channel| {
+            let request_union = Some(RequestUnion::CreateRequest(create.clone()));
+            let requests = tokio_stream::once(WatchRequest { request_union });
+            api::watch(channel).watch(needing_leader(requests)).await
+        };
+        let (mut stream, _channel) = client.open(&what, open).await?;
+        while let Ok(Some(response)) = stream.message().await {
+            if let first @ 1.. = response.compact_revision {
+                return Err(Failure::refused(format!(
+                    "{what}: the history is compacted and begins at revision {first}.\n\
+                     Read the keys again, and watch from the revision of that answer."
+                )));
+            } else if response.canceled {
+                let reason = response
+                    .cancel_reason
+                    .rsplit("desc = ")
+                    .next()
+                    .unwrap_or_default();
+                return Err(client.refusal(&what, &tonic::Status::aborted(reason)));
+            } else if response.events.is_empty()
+                && (!response.created || create.start_revision == 0)
+            {
+                create.start_revision = response.header.unwrap_or_default().revision + 1;
+            }
+            for event in &response.events {
+                print(&printer, event)?;
+                create.start_revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision + 1);
+                left -= 1;
+                if left == 0 {
+                    return Ok(());
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn print(printer: &Printer, event: &Event) -> Result<(), Failure> {
+    let kind = event.r#type().as_str_name();
+    if printer.format() == Format::Json {
+        let [kv, prev_kv] =
+            [&event.kv, &event.prev_kv].map(|kv| kv.as_ref().map(|kv| key_value(kv, false)));
+        return printer.json(&json!({"type": kind.to_lowercase(), "kv": kv, "prev_kv": prev_kv}));
+    }
+    printer.line(kind)?;
+    let mut lines = event
+        .prev_kv
+        .iter()
+        .chain(&event.kv)
+        .flat_map(|kv| [&kv.key, &kv.value]);
+    lines.try_for_each(|line| printer.bytes_line(line))
+}

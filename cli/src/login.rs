@@ -1,0 +1,93 @@
+//! `--user`: logging in, and the token that then goes with every call.
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::AuthenticateRequest;
+use std::sync::{Arc, Mutex, PoisonError};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Status, transport};
+
+use crate::failure::Failure;
+
+/// A connection whose calls carry the token, if there is one.
+pub type Channel = InterceptedService<transport::Channel, Token>;
+
+#[derive(Args, Clone, Debug)]
+pub struct LoginArgs {
+    /// Log in as this user; the password may also be in QUORATE_PASSWORD.
+    #[arg(
+        long = "user",
+        global = true,
+        value_name = "NAME[:PASSWORD]",
+        env = "QUORATE_USER",
+        hide_env_values = true
+    )]
+    login: Option<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Token(Option<AsciiMetadataValue>);
+
+impl Interceptor for Token {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &self.0 {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        Ok(request)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Login {
+    request: Option<AuthenticateRequest>,
+    token: Arc<Mutex<Token>>,
+}
+
+impl Login {
+    pub fn new(args: &LoginArgs) -> Result<Self, Failure> {
+        let request = args.login.as_deref().map(|user| {
+            let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
+            let given = given.or_else(|| Some((user, std::env::var("QUORATE_PASSWORD").ok()?)));
+            let (name, password) = given.ok_or_else(|| {
+                Failure::usage(format!("user {user} has no password. Set QUORATE_PASSWORD, or write --user NAME:PASSWORD."))
+            })?;
+            Ok(AuthenticateRequest { name: name.to_owned(), password })
+        });
+        Ok(Self {
+            request: request.transpose()?,
+            token: Arc::default(),
+        })
+    }
+
+    /// Logs in, unless that was done or nobody is named.
+    pub async fn on(&self, channel: transport::Channel) -> Result<Channel, Status> {
+        let mut token = self
+            .token
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        if let (None, Some(request)) = (&token.0, &self.request) {
+            match api::auth(channel.clone())
+                .authenticate(request.clone())
+                .await
+            {
+                Ok(answer) => token.0 = answer.get_ref().token.parse().ok(),
+                Err(status) if status.message().ends_with("authentication is not enabled") => {}
+                Err(status) => return Err(status),
+            }
+            self.keep(token.clone());
+        }
+        Ok(InterceptedService::new(channel, token))
+    }
+
+    /// Has the next call log in again.
+    pub fn forget(&self) {
+        self.keep(Token(None));
+    }
+
+    fn keep(&self, token: Token) {
+        *self.token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+    }
+}

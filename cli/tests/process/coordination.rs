@@ -1,0 +1,124 @@
+//! `watch`, `lease`, `lock` and the verbs of auth, on three members.
+
+use super::harness::{Cluster, http, wait_for};
+use std::process::{Child, Command, Stdio};
+
+/// A shell in the cluster's folder, in which `quorate` speaks to all members.
+fn spawn(cluster: &Cluster, script: &str) -> Child {
+    let endpoints = [0, 1, 2].map(|slot| format!("127.0.0.1:{}", cluster.port(slot)));
+    let script = format!(r#"quorate() {{ "$0" --timeout 30s "$@"; }}; {script}"#);
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-ec", &script, env!("CARGO_BIN_EXE_quorate")])
+        .current_dir(&cluster.dir);
+    shell
+        .env("QUORATE_ENDPOINTS", endpoints.join(","))
+        .stdout(Stdio::piped());
+    shell.spawn().expect("a shell")
+}
+
+fn output(child: Child) -> String {
+    let output = child.wait_with_output().expect("it ends");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).replace('\n', " ")
+}
+
+#[test]
+fn a_watch_goes_on_and_a_lease_expires_although_their_member_is_killed() {
+    let mut cluster = Cluster::start();
+    let watch = spawn(
+        &cluster,
+        "quorate watch job --rev 1 --count 2 >seen; cat seen",
+    );
+    output(spawn(
+        &cluster,
+        "quorate put job mine --lease $(quorate lease grant 6)",
+    ));
+    let seen = cluster.dir.path().join("seen");
+    wait_for("the put", || {
+        std::fs::read_to_string(&seen).is_ok_and(|seen| seen.contains("mine"))
+    });
+    cluster.kill(0);
+    assert_eq!(output(watch), "PUT job mine DELETE job  ");
+}
+
+#[test]
+fn commands_under_one_lock_run_one_at_a_time_with_growing_tokens() {
+    let cluster = Cluster::start();
+    let work =
+        r#"mkdir inside; "$0" status >&2; echo $QUORATE_LOCK_REVISION >>tokens; rmdir inside"#;
+    let script = format!(r#"quorate lock l --ttl 60 -- sh -ec '{work}' "$0" 2>/dev/null"#);
+    [(); 5]
+        .map(|()| spawn(&cluster, &script))
+        .into_iter()
+        .for_each(|child| _ = output(child));
+    assert_eq!(
+        output(spawn(
+            &cluster,
+            "sort -ncu tokens; wc -l <tokens; quorate lease list"
+        )),
+        "5 "
+    );
+}
+
+#[test]
+fn a_watch_and_a_waiter_leave_a_frozen_member_which_takes_nothing_back_when_it_wakes() {
+    let cluster = Cluster::start();
+    let exists = |name| cluster.dir.path().join(name).exists();
+    output(spawn(&cluster, "quorate put l/first held"));
+    let watch = spawn(
+        &cluster,
+        "quorate watch l/ --prefix --rev 1 --count 3 >seen",
+    );
+    let work = r#"touch holds; "$0" watch end --rev 1 --count 1; "$0" get $QUORATE_LOCK_KEY"#;
+    let script = format!(r#""$0" lock l --ttl 600 -- sh -ec '{work}' "$0""#);
+    let waiter = spawn(&cluster, &script);
+    let seen = || std::fs::read_to_string(cluster.dir.path().join("seen")).unwrap_or_default();
+    wait_for("both at the first member", || {
+        seen().matches("PUT").count() == 2
+    });
+
+    cluster.signal(0, "STOP");
+    wait_for("the release", || {
+        http(cluster.port(1), "DELETE", "/key/l/first", "").is_ok_and(|(status, _)| status < 500)
+    });
+    output(watch);
+    wait_for("the waiter's turn", || exists("holds"));
+    cluster.signal(0, "CONT");
+    wait_for("a write by the woken member", || {
+        http(cluster.port(0), "PUT", "/key/end", r#"{"value":""}"#)
+            .is_ok_and(|(status, _)| status < 300)
+    });
+    output(waiter);
+}
+
+#[test]
+fn a_lock_ends_with_its_command_with_its_key_or_with_the_time_to_wait() {
+    let script = r#"
+        quorate lock l -- sh -c 'exit 7' 2>/dev/null || echo $?
+        quorate lock l -- sh -c '"$0" del $QUORATE_LOCK_KEY; exec sleep 600' "$0" 2>&1 | grep -o 'turn is over'
+        quorate lock l -- "$0" lock l --timeout 3s 2>&1 | grep -o 'did not come'"#;
+    assert_eq!(
+        output(spawn(&Cluster::start(), script)),
+        "7 turn is over did not come "
+    );
+}
+
+#[test]
+fn a_user_may_do_what_the_roles_allow() {
+    let script = "
+        { echo secret | quorate user add root; echo other | quorate user add ada
+          quorate role add app; quorate role grant-permission app readwrite app/ --prefix
+          quorate user grant-role root root; quorate user grant-role ada app; quorate auth enable
+        } >/dev/null
+        quorate auth status
+        quorate put app/a 1 2>&1 | grep -o 'Auth is on'
+        export QUORATE_USER=ada QUORATE_PASSWORD=other
+        quorate put app/a 1; quorate user get ada; quorate history app/a | grep -o ada
+        quorate watch b 2>&1 | grep -o 'permission denied'
+        quorate --user root:secret user list";
+    assert_eq!(
+        output(spawn(&Cluster::start(), script)),
+        "enabled Auth is on OK app ada permission denied ada root "
+    );
+}
