@@ -10,6 +10,9 @@ use std::process::{Child, Command, Stdio};
 pub const PLAIN_API_PORT: u16 = 8001;
 pub const NODE_NAME: &str = "node-1";
 
+/// Names and client ports of the members, when the store is Quorate. Peers use the next port.
+const MEMBERS: [(&str, u16); 3] = [("store-0", 2379), ("store-1", 2389), ("store-2", 2399)];
+
 struct Spec {
     name: &'static str,
     program: PathBuf,
@@ -32,7 +35,11 @@ impl Processes {
 
     /// Starts what the API needs: its store, itself, and the container runtime beside it.
     pub fn start_api(&mut self, options: &Options) -> Result<()> {
-        if options.etcd_servers.is_empty() {
+        if options.on_quorate {
+            for member in MEMBERS {
+                self.start(quorate(&self.run, member))?;
+            }
+        } else if options.etcd_servers.is_empty() {
             self.start(etcd(&self.run, options))?;
         }
         self.start(api_server(&self.run, options))?;
@@ -118,8 +125,30 @@ fn etcd(run: &Run, options: &Options) -> Spec {
     spec("etcd", options.bin.join("etcd"), &args)
 }
 
+fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
+    let all = MEMBERS.map(|(name, port)| format!("{name}=http://127.0.0.1:{}", port + 1));
+    let args = [
+        "node".to_owned(),
+        format!("--name={name}"),
+        format!("--data-dir={}/{name}", run.shown()),
+        format!("--listen-client-urls=http://127.0.0.1:{port}"),
+        format!("--advertise-client-urls=http://127.0.0.1:{port}"),
+        format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1),
+        format!(
+            "--initial-advertise-peer-urls=http://127.0.0.1:{}",
+            port + 1
+        ),
+        format!("--initial-cluster={}", all.join(",")),
+    ];
+    spec(name, run.join("quorate"), &args)
+}
+
 fn api_server(run: &Run, options: &Options) -> Spec {
-    let store = if options.etcd_servers.is_empty() {
+    let store = if options.on_quorate {
+        &MEMBERS
+            .map(|(_, port)| format!("http://127.0.0.1:{port}"))
+            .join(",")
+    } else if options.etcd_servers.is_empty() {
         "http://127.0.0.1:2379"
     } else {
         &options.etcd_servers

@@ -22,6 +22,8 @@ pub struct Run {
 pub struct Options {
     /// Client URLs of the store behind the API server; empty: an etcd of the run's own.
     pub etcd_servers: String,
+    /// Instead, three members of the `quorate` in the run's folder.
+    pub on_quorate: bool,
     pub images: Vec<PathBuf>,
     pub bin: PathBuf,
 }

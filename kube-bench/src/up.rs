@@ -27,6 +27,9 @@ pub struct Options {
     /// from inside the run's network. Default: an etcd of the run's own.
     #[arg(long, default_value = "")]
     pub etcd_servers: String,
+    /// Three members of this `quorate` program are the store behind the API server.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "etcd_servers")]
+    pub store: Option<PathBuf>,
 }
 
 /// A run that ends with this value, or with this process.
@@ -128,8 +131,13 @@ fn prepare(run: &Run, options: &Options, bin: PathBuf) -> Result<()> {
         let path = image.canonicalize();
         images.push(path.with_context(|| format!("no image archive {}", image.display()))?);
     }
+    if let Some(program) = &options.store {
+        std::fs::copy(program, run.join("quorate"))
+            .with_context(|| format!("cannot copy {}", program.display()))?;
+    }
     run.write_options(&run::Options {
         etcd_servers: options.etcd_servers.clone(),
+        on_quorate: options.store.is_some(),
         images,
         bin,
     })?;

@@ -51,6 +51,9 @@ pub struct Options {
     /// Also those that take long.
     #[arg(long)]
     long: bool,
+    /// Three members of this `quorate` program are the store behind the API server.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "on")]
+    store: Option<std::path::PathBuf>,
     /// List the scenarios.
     #[arg(long)]
     list: bool,
@@ -265,6 +268,7 @@ pub fn test(options: &Options) -> Result<()> {
     let before = Before::look();
     let started = up::start(&up::Options {
         images,
+        store: options.store.clone(),
         ..up::Options::default()
     })?;
     println!("kube test: node Ready in {} s", started.seconds);
