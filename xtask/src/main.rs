@@ -50,6 +50,8 @@ enum Command {
     },
     /// Takes every guard of the operator out in turn: the tests of the fault matrix must fail.
     Faults(faults::Options),
+    /// Sends the same generated requests to Quorate and to real etcd, and compares the answers.
+    Differential(compat::differential::Options),
     /// Compares etcdctl's output on Quorate with its output on real etcd (needs Go).
     Compat {
         /// Only the scripts whose name contains this.
@@ -97,6 +99,7 @@ fn main() -> ExitCode {
         }
         Command::Faults(options) => faults::run(&options),
         Command::Compat { script } => compat::run(&script),
+        Command::Differential(options) => compat::differential::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Image(OfKubeBench { args }) => Err(kube::exec("image", &args)),
         Command::Kube(OfKubeBench { args }) => Err(kube::exec("kube", &args)),

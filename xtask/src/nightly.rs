@@ -14,7 +14,9 @@ pub enum Part {
     Core,
     /// 50,000 seeds of whole nodes.
     Nodes,
-    /// 50,000 more; with the two parts before it, every mark is reached 100 times.
+    /// 50,000 with watchers and leases.
+    Watches,
+    /// 50,000 more; with the three parts before it, every mark is reached 100 times.
     MoreNodes,
     /// The simulator finds every planted bug.
     Planted,
@@ -22,6 +24,8 @@ pub enum Part {
     Scenarios,
     /// The operator's tests find every guard that is taken out.
     Faults,
+    /// 200,000 generated requests to Quorate and to etcd.
+    Differential,
     /// The comparison with etcd, and the long scenarios on Kubernetes.
     Kube,
     /// Long tests of real processes.
@@ -54,6 +58,11 @@ pub fn run(part: Option<Part>) -> Result<()> {
             simulate("--seeds 1000000")
         }
         Part::Nodes => simulate("--nodes --seeds 50000"),
+        Part::Watches => simulate("--nodes --start 100001 --seeds 50000"),
+        Part::Differential => compat::differential::run(&compat::differential::Options {
+            requests: 200_000,
+            seed: 2,
+        }),
         Part::MoreNodes => simulate("--nodes --start 50001 --seeds 50000 --marks-min 100"),
         Part::Planted => checks::simulate_planted(&["--planted", "all", "--seeds", "20000"]),
         Part::Scenarios => planted::prove_scenarios(),

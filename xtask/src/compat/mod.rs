@@ -4,6 +4,9 @@
 //! The scripts are `xtask/compat/*.txt`; `script` documents how they are written, `mask` what may
 //! differ. `QUORATE_BIN` names a binary to compare instead of building one.
 
+pub mod differential;
+mod gateway;
+mod generated;
 mod mask;
 mod player;
 mod rest;

@@ -1,0 +1,223 @@
+//! `cargo xtask differential`: the same generated requests to etcd and to Quorate, by the JSON
+//! gateway. Answers, revisions, codes and texts must be equal, and so must the events of a watch of
+//! all keys. Auth is on for half of them, and they come from root, from users, and from nobody.
+
+use super::gateway::Connection;
+use super::generated::{Generator, USERS};
+use crate::cluster::{self, Cluster, Server};
+use anyhow::{Context, Result, bail};
+use quorate_tools::etcd;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Both clusters use these ports, one after the other, and so have the same IDs.
+const BASE_PORT: u16 = 26890;
+const FLAGS: &[&str] = &[
+    "--election-timeout=3000",
+    "--bcrypt-cost=4",
+    "--watch-progress-notify-interval=100ms",
+];
+/// Auth is switched after so many requests.
+const ROUND: usize = 500;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// How many requests.
+    #[arg(long, default_value_t = 4000)]
+    pub requests: usize,
+    /// From which they are drawn.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let etcd = Server {
+        name: "etcd",
+        program: etcd::oracle()?.etcd,
+        first: &[],
+        more: FLAGS,
+    };
+    let quorate = Server {
+        more: FLAGS,
+        ..cluster::quorate()?
+    };
+    let dir = std::env::temp_dir().join(format!("quorate-differential-{}", std::process::id()));
+    let [theirs, ours] = [etcd, quorate].map(|server| {
+        let cluster = Cluster::start(&server, &dir.join(server.name), BASE_PORT)?;
+        play(cluster.endpoint(0), options).with_context(|| server.name)
+    });
+    let _ = std::fs::remove_dir_all(&dir);
+    let (theirs, ours) = (theirs?, ours?);
+    // Later requests depend on earlier answers: once they differ, nothing can be compared.
+    let comparable = theirs.iter().zip(&ours).take_while(|(a, b)| a.0 == b.0);
+    let different: Vec<_> = comparable.filter(|(a, b)| a.1 != b.1).collect();
+    for ((request, theirs), (_, ours)) in different.iter().take(20) {
+        println!("{request}\n  etcd     {theirs}\n  quorate  {ours}");
+    }
+    let refused = ours
+        .iter()
+        .filter(|(_, answer)| !answer.starts_with("200"))
+        .count();
+    let Options { requests, seed } = options;
+    println!(
+        "differential: {requests} requests, {refused} of them refused; {} differences from etcd {}",
+        different.len(),
+        etcd::VERSION
+    );
+    if theirs != ours {
+        bail!("again: cargo xtask differential --seed {seed} --requests {requests}");
+    }
+    Ok(())
+}
+
+/// One server's side.
+struct Session {
+    endpoint: String,
+    connection: Connection,
+    tokens: BTreeMap<&'static str, String>,
+    /// Each request with its answer.
+    record: Vec<(String, String)>,
+    revision: i64,
+}
+
+fn play(endpoint: String, options: &Options) -> Result<Vec<(String, String)>> {
+    let mut all = Connection::open(&endpoint)?;
+    all.post(
+        "watch",
+        None,
+        &json!({"create_request": {"key": "AA==", "range_end": "AA==", "prev_kv": true}}),
+    )?;
+    all.message()?;
+    let mut session = Session {
+        connection: Connection::open(&endpoint)?,
+        endpoint,
+        tokens: BTreeMap::from([("forger", "abcdefghijklmnop.1".to_owned())]),
+        record: Vec::new(),
+        revision: 1,
+    };
+    session.ask(
+        "nobody",
+        "auth/user/add",
+        &json!({"name": "root", "password": "root"}),
+    )?;
+    session.ask(
+        "nobody",
+        "auth/user/grant",
+        &json!({"user": "root", "role": "root"}),
+    )?;
+    let mut generator = Generator {
+        state: options.seed,
+        revision: 1,
+        is_sloppy: true,
+    };
+    for number in 1..=options.requests {
+        if number % ROUND == 0 {
+            // Of a request that is both malformed and forbidden etcd says the first, we the second.
+            generator.is_sloppy = !generator.is_sloppy;
+            session.ask(
+                "root",
+                if generator.is_sloppy {
+                    "auth/disable"
+                } else {
+                    "auth/enable"
+                },
+                &json!({}),
+            )?;
+            session.log_in("root")?;
+        }
+        if number % 25 == 0 {
+            session.log_in(generator.pick(&USERS))?;
+        }
+        let who = generator.pick(&[
+            "root", "root", "ada", "ada", "bob", "bob", "nobody", "forger",
+        ]);
+        let (path, body) = generator.request();
+        if path == "auth/role/grant" {
+            // etcd lists a permission twice that is granted again, if another has the same start.
+            let mut same = body["perm"].clone();
+            same["role"] = body["name"].clone();
+            session.ask(who, "auth/role/revoke", &same)?;
+        }
+        session.ask(who, path, &body)?;
+        while generator.revision < session.revision {
+            generator.revision += 1;
+            let events = masked("", all.message()?.context("the watch has ended")?);
+            session.record.push((
+                format!("events of {}", generator.revision),
+                format!("200 {events}"),
+            ));
+        }
+    }
+    Ok(session.record)
+}
+
+impl Session {
+    fn log_in(&mut self, user: &'static str) -> Result<()> {
+        let answers = self.ask(
+            "nobody",
+            "auth/authenticate",
+            &json!({"name": user, "password": user}),
+        )?;
+        self.tokens.extend(
+            answers[0]["token"]
+                .as_str()
+                .map(|token| (user, token.to_owned())),
+        );
+        Ok(())
+    }
+
+    fn ask(&mut self, who: &str, path: &str, body: &Value) -> Result<Value> {
+        let request = format!("{}: {who} {path} {body}", self.record.len());
+        let (status, answers) = self
+            .exchange(who, path, body)
+            .with_context(|| request.clone())?;
+        let revision = answers[0]["header"]["revision"]
+            .as_str()
+            .and_then(|it| it.parse().ok());
+        self.revision = self.revision.max(revision.unwrap_or(0));
+        self.record.push((
+            request,
+            format!("{status} {}", masked(path, answers.clone())),
+        ));
+        Ok(answers)
+    }
+
+    fn exchange(&mut self, who: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
+        let (status, mut answers) = (
+            self.connection.post(path, self.tokens.get(who), body)?,
+            Vec::new(),
+        );
+        while let Some(answer) = self.connection.message()? {
+            // After its creation a watch says all of the past at once, or that there is none.
+            let is_last =
+                path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
+            answers.push(answer);
+            if is_last {
+                self.connection = Connection::open(&self.endpoint)?;
+            }
+        }
+        Ok((status, answers.into()))
+    }
+}
+
+/// Without what may differ: terms, tokens, the time that has passed, the order of sets, and the
+/// copy of an error's message that etcd has sent up to 3.5 and we still do.
+fn masked(path: &str, mut value: Value) -> Value {
+    match &mut value {
+        Value::Array(all) => all.iter_mut().for_each(|it| *it = masked(path, it.take())),
+        Value::Object(fields) => fields.retain(|name, field| {
+            *field = masked(path, field.take());
+            match (name.as_str(), field) {
+                ("raft_term" | "token", _) | ("error", Value::String(_)) => false,
+                ("TTL", ttl) => path != "lease/timetolive" || ttl == "-1",
+                ("keys" | "leases" | "perm", Value::Array(set)) => {
+                    set.sort_by_key(Value::to_string);
+                    true
+                }
+                _ => true,
+            }
+        }),
+        _ => {}
+    }
+    value
+}
