@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
+use std::task::Poll;
 
 /// The body of an answer.
 pub(super) enum Payload {
@@ -205,6 +206,19 @@ pub(super) struct KeyValueJson {
     /// Digits in a text: JavaScript would round the number.
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
+}
+
+/// The answers up to their end, or up to a failure from outside.
+pub(super) fn unless(
+    mut answers: BoxStream<'static, Result<Bytes, Status>>,
+    failure: impl Future<Output = Status> + Send + 'static,
+) -> BoxStream<'static, Result<Bytes, Status>> {
+    let mut failure = Box::pin(stream::once(failure).map(Err));
+    let both = stream::poll_fn(move |task| match failure.poll_next_unpin(task) {
+        Poll::Pending => answers.poll_next_unpin(task),
+        failed => failed,
+    });
+    both.boxed()
 }
 
 /// As text if it is, else as base64.

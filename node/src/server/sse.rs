@@ -5,8 +5,7 @@
 
 use super::percent;
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
-use super::reply::{self, KeyValueJson, Payload, Problem};
-use super::streams::unless;
+use super::reply::{self, KeyValueJson, Payload, Problem, unless};
 use crate::kv::{Interval, Revision};
 use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse};
 use bytes::Bytes;

@@ -6,6 +6,7 @@
 use super::context::Context;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
+use super::reply::unless;
 use super::{convert, health, watch_wire};
 use crate::kv::{LeaseId, Revision};
 use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
@@ -14,7 +15,6 @@ use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use quorate_api::{etcdserverpb as pb, v3electionpb};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 /// How often a health watcher's answer is looked at again.
@@ -156,17 +156,4 @@ impl Streamed {
 
 async fn only<M: prost::Message + Default>(requests: &mut Requests) -> Result<M, Status> {
     decode(requests.try_next().await?.unwrap_or_default())
-}
-
-/// The answers up to their end, or up to a failure from outside.
-pub(super) fn unless(
-    mut answers: Answers,
-    failure: impl Future<Output = Status> + Send + 'static,
-) -> Answers {
-    let mut failure = Box::pin(stream::once(failure).map(Err));
-    let both = stream::poll_fn(move |task| match failure.poll_next_unpin(task) {
-        Poll::Pending => answers.poll_next_unpin(task),
-        failed => failed,
-    });
-    both.boxed()
 }

@@ -2,8 +2,8 @@
 
 use super::budget::Share;
 use super::errors::{self, Status};
-use super::metrics::Timers;
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
+use super::timers::Timers;
 use super::watchers::hub::Hub;
 use crate::config::NodeConfig;
 use crate::env::locks::Mutex;

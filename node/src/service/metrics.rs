@@ -1,31 +1,8 @@
-//! What is counted about requests, and the gauges that are a picture of the state.
+//! The gauges that are a picture of the state.
 
 use super::call::Service;
 use super::maintenance::Standing;
 use crate::member::Role;
-use crate::metrics::{RequestTimer, ServerMetrics};
-
-pub(super) struct Timers {
-    pub(super) range: RequestTimer,
-    pub(super) put: RequestTimer,
-    pub(super) delete_range: RequestTimer,
-    pub(super) txn: RequestTimer,
-    pub(super) readonly_txn: RequestTimer,
-    pub(super) compaction: RequestTimer,
-}
-
-impl Timers {
-    pub(super) fn new(metrics: &ServerMetrics) -> Self {
-        Self {
-            range: metrics.timer("Range"),
-            put: metrics.timer("Put"),
-            delete_range: metrics.timer("DeleteRange"),
-            txn: metrics.timer("Txn"),
-            readonly_txn: metrics.timer("ReadonlyTxn"),
-            compaction: metrics.timer("Compaction"),
-        }
-    }
-}
 
 impl Service {
     pub fn render_metrics(&self) -> String {
