@@ -21,6 +21,8 @@ impl Machine {
             background: false,
             ..Options::default()
         };
+        // As a node does at its start.
+        Store::peek_members(disk, "history").unwrap();
         let (store, opened) = Store::open(Arc::new(disk.clone()), "history", options).unwrap();
         let index = opened.mark.applied.index.0;
         Self { store, index }
