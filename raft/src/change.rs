@@ -88,8 +88,9 @@ impl Leader {
     ///
     /// A leader that gives up its own vote is the only one to hold the entry at first, may not
     /// campaign with it, and votes for nobody without it. So the others must be able to elect one
-    /// of them if we crash right then; with two voters they are not, and the way is to transfer
-    /// the leadership first.
+    /// of them if we crash right then. Among an even number of voters they are not as soon as half
+    /// of the voters are away, we included, although the next membership has its quorum: such a
+    /// leader transfers its leadership first.
     fn check_availability(&self, common: &Common, next: &Membership) -> Result<(), ChangeError> {
         let (me, now) = (common.id(), common.log.membership());
         if next.voters == now.voters {
@@ -98,6 +99,9 @@ impl Leader {
         self.check_contact(common, &next.voters, None)?;
         if next.is_voter(me) {
             return Ok(());
+        }
+        if now.voters.len().is_multiple_of(2) {
+            return Err(ChangeError::TransferFirst);
         }
         self.check_contact(common, &now.voters, Some(me))
     }

@@ -75,6 +75,8 @@ pub enum ChangeError {
         alive: usize,
         needed: usize,
     },
+    /// The leader would give up its own vote among an even number of voters: its successor can.
+    TransferFirst,
     Invalid(InvalidChange),
 }
 
@@ -187,6 +189,7 @@ impl fmt::Display for ChangeError {
                     "learner {member} holds entries up to {matched}, {commit} are committed"
                 )
             }
+            Self::TransferFirst => f.write_str("transfer the leadership first"),
             Self::QuorumAtRisk { alive, needed } => {
                 write!(
                     f,

@@ -335,7 +335,7 @@ impl SimDisk {
         });
     }
 
-    /// Makes one sector fail every read, until it is written again.
+    /// Makes one sector fail every read, until its page is written again.
     pub fn make_unreadable(&self, path: &str, sector: usize) {
         self.damage(path, |inode| {
             inode.unreadable.insert(sector);

@@ -194,6 +194,9 @@ impl Core {
             &mut self.out,
         ) {
             Ok(_) => Ok(()),
+            Err(ChangeError::TransferFirst) if self.hand_over() => {
+                Err(Held::Refused(CallRefusal::NotLeader))
+            }
             Err(error) => Err(held(error)),
         }
     }
@@ -316,7 +319,7 @@ fn held(error: ChangeError) -> Held {
         | ChangeError::ContactUnknown { .. } => return Held::Later,
         ChangeError::StaleIndex { current } => CallRefusal::ConfigChanged(current.0),
         ChangeError::LearnerBehind { .. } => CallRefusal::LearnerNotReady,
-        ChangeError::QuorumAtRisk { .. } => CallRefusal::Unhealthy,
+        ChangeError::QuorumAtRisk { .. } | ChangeError::TransferFirst => CallRefusal::Unhealthy,
         ChangeError::Invalid(InvalidChange::UnknownMember(_)) => CallRefusal::MemberNotFound,
         ChangeError::Invalid(InvalidChange::AlreadyVoter(_)) => CallRefusal::NotLearner,
         ChangeError::Invalid(InvalidChange::AlreadyLearner(_)) => CallRefusal::MemberIdExists,

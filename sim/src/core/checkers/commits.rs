@@ -42,6 +42,8 @@ impl Checks {
             )?;
             if known.is_none() {
                 self.committed.insert(entry.id.index, this);
+                self.committed_in
+                    .insert(running.node.term(), entry.id.index);
                 on_quorum(id, entry.id, running.node.membership(), hosts)?;
             }
         }

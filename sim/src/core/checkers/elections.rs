@@ -42,7 +42,10 @@ impl Checks {
             || format!("{id} leads term {term} without the votes of a quorum of {membership:?}"),
         )?;
         let base = running.memory.base.last.index;
-        for (index, (committed, _)) in self.committed.range(base.next()..) {
+        // Late votes may elect it when a later term has committed more. It commits nothing then.
+        let owed = self.committed_in.range(..=term).map(|(_, last)| last).max();
+        let committed = self.committed.range(base.next()..);
+        for (index, (committed, _)) in committed.take_while(|(index, _)| Some(*index) <= owed) {
             ensure(
                 running.memory.term_at(*index) == Some(*committed),
                 "leader-completeness",

@@ -31,6 +31,8 @@ pub struct Checks {
     entries: BTreeMap<EntryId, (u64, Option<Term>)>,
     /// What was committed at each index.
     pub committed: BTreeMap<LogIndex, (Term, u64)>,
+    /// The highest index that was first committed in each term.
+    committed_in: BTreeMap<Term, LogIndex>,
     /// When each heartbeat round of a leader began to leave, as a sequence number of the world.
     rounds: BTreeMap<(MemberId, Term, u64), u64>,
     /// The newest round of a leader that each member's answer has reached it for.

@@ -9,14 +9,17 @@ use std::io::{self, ErrorKind};
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+const PAGE_SECTORS: usize = 4096 / SECTOR_BYTES;
+
 impl Inode {
     pub(super) fn mark_dirty(&mut self, offset: usize, count: usize) {
         if count > 0 {
             let sectors = offset / SECTOR_BYTES..=(offset + count - 1) / SECTOR_BYTES;
             self.dirty.extend(sectors.clone());
-            for sector in sectors {
-                self.unreadable.remove(&sector);
-            }
+            // The kernel writes whole pages, so the device replaces every bad sector of one.
+            let pages = sectors.start() / PAGE_SECTORS..=sectors.end() / PAGE_SECTORS;
+            self.unreadable
+                .retain(|sector| !pages.contains(&(sector / PAGE_SECTORS)));
         }
     }
 
