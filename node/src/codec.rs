@@ -58,6 +58,12 @@ pub trait Codec: Sized {
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError>;
 }
 
+pub fn encoded(value: &impl Codec) -> Vec<u8> {
+    let mut out = Vec::new();
+    value.write(&mut out);
+    out
+}
+
 /// Takes values from the front of bytes, never beyond their end.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {

@@ -109,6 +109,30 @@ impl Default for HotSettings {
     }
 }
 
+/// What a user gets for a password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Tokens {
+    /// Nothing: users are known by their certificates only.
+    Off,
+    /// A secret that all members keep in memory.
+    Simple,
+    /// A signed JSON web token, which outlives restarts.
+    Jwt(JwtSettings),
+}
+
+/// How JSON web tokens are signed; the same on all members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JwtSettings {
+    /// As JWT names it, such as `ES256`.
+    pub method: String,
+    /// Without it tokens are only verified. For `HS…`, the file is the secret.
+    pub private_key: Option<PathBuf>,
+    /// A key or a certificate; not needed beside the private key.
+    pub public_key: Option<PathBuf>,
+    /// How long a token lasts, ms.
+    pub ttl_ms: u64,
+}
+
 /// Everything that `run` needs. Each value has been checked by whoever built it.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -118,6 +142,10 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// Where clients are served.
     pub listen_client: Vec<SocketAddr>,
+    /// Unix sockets on which clients are served too.
+    pub listen_unix: Vec<PathBuf>,
+    /// If any: plain HTTP and the gateway are served only here, and gRPC only elsewhere.
+    pub listen_http: Vec<SocketAddr>,
     /// Client URLs told to others (`http://host:port`, `https://` with TLS).
     pub advertise_client_urls: Vec<String>,
     /// Where peers are served.
@@ -138,6 +166,11 @@ pub struct NodeConfig {
     /// Which life of the cluster this node is to take part in: a directory of an earlier one stays
     /// out. 0: that of its directory.
     pub epoch: u64,
+    /// Whether this member goes on alone with its data, in the next epoch.
+    pub force_new_cluster: bool,
+    /// Whether a full quota raises NOSPACE, which stays until somebody disarms it. Without that,
+    /// writes go on as soon as there is room.
+    pub quota_alarm: bool,
     /// Interval between heartbeats of a leader, ms.
     pub heartbeat_ms: u64,
     /// Base of the election timeout, ms; at least five heartbeats.
@@ -158,7 +191,9 @@ pub struct NodeConfig {
     pub gateway: bool,
     /// Cost of hashing a password: each step doubles it.
     pub bcrypt_cost: u32,
-    /// How long a token lasts without being used, ms.
+    /// What a user gets for a password.
+    pub tokens: Tokens,
+    /// How long a simple token lasts without being used, ms.
     pub token_ttl_ms: u64,
     /// Most concurrent HTTP/2 streams of one connection.
     pub max_concurrent_streams: u32,
@@ -178,6 +213,8 @@ impl NodeConfig {
             name: name.into(),
             data_dir: data_dir.into(),
             listen_client: vec![any_port],
+            listen_unix: Vec::new(),
+            listen_http: Vec::new(),
             advertise_client_urls: Vec::new(),
             listen_peer: vec![any_port],
             advertise_peer_urls: Vec::new(),
@@ -187,6 +224,8 @@ impl NodeConfig {
             tls: TlsSettings::default(),
             start: Start::Managed,
             epoch: 0,
+            force_new_cluster: false,
+            quota_alarm: false,
             heartbeat_ms: 100,
             election_ms: 1000,
             snapshot_catchup_entries: 5_000,
@@ -197,6 +236,7 @@ impl NodeConfig {
             watch_progress_ms: 600_000,
             gateway: true,
             bcrypt_cost: 10,
+            tokens: Tokens::Simple,
             token_ttl_ms: 300_000,
             max_concurrent_streams: u32::MAX,
             history_authors: true,

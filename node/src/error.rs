@@ -24,6 +24,9 @@ pub enum RunError {
     /// The file of settings.
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    /// The keys of JSON web tokens.
+    #[error("--auth-token: {0}")]
+    Jwt(String),
     /// The peer port.
     #[error(
         "cannot listen on {address} for peers: {source}. Choose a free address, or stop what holds \
@@ -55,6 +58,7 @@ impl RunError {
             Self::Replica(_)
             | Self::Serve(_)
             | Self::Tls(_)
+            | Self::Jwt(_)
             | Self::Settings(_)
             | Self::ListenPeer { .. }
             | Self::Random(_)

@@ -1,9 +1,9 @@
 //! The server: a member of a cluster with its log, its state machine and its surfaces, as a
 //! library.
 //!
-//! Embed it with [`Node::start`], or let [`run`] do what a process does: start, wait for a signal,
-//! stop in good order. [`flags`] and [`config`] say what a node can be told, [`client`] what a
-//! program that embeds one can ask.
+//! A program that wants a store of its own begins at [`embed`]. [`run`] does what a process does:
+//! start a [`Node`], wait for a signal, stop in good order. [`flags`] and [`config`] say what a
+//! node can be told, and [`snapshot`] makes a data directory of a backup.
 //!
 //! Reading order: `env`, `storage`, `kv`, `member`, `tls`, `transport`, `service`, `server`,
 //! `auto_compaction`.
@@ -16,10 +16,12 @@ mod auto_compaction;
 mod caller;
 mod codec;
 pub mod config;
+pub mod embed;
 mod env;
 mod error;
 mod file_stamp;
 pub mod flags;
+mod jwt;
 mod kv;
 pub mod logging;
 mod member;
@@ -28,6 +30,7 @@ mod peer;
 mod server;
 mod service;
 mod settings;
+pub mod snapshot;
 mod storage;
 mod tls;
 mod transport;
@@ -36,8 +39,10 @@ pub use config::NodeConfig;
 pub use error::RunError;
 
 use auto_compaction::AutoCompactor;
+use config::Tokens;
 use env::real::{RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit};
 use env::{Clock, Environment, Listener, Network};
+use jwt::Jwt;
 use kv::Caller;
 use member::Running;
 use metrics::Metrics;
@@ -106,6 +111,7 @@ impl Node {
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let tls = tls::Ports::open(&config.tls, &clock, &metrics.tls)?;
+        let service_config = service_config(&config)?;
         let settings = Settings::open(
             config.hot.clone(),
             config.settings_file.clone(),
@@ -138,7 +144,7 @@ impl Node {
         let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
         let shutdown = CancellationToken::new();
         let service = Service::new(
-            service::Config::of(&config),
+            service_config,
             member.handle(),
             Arc::clone(&clock),
             Box::new(SystemRng::open().map_err(RunError::Random)?),
@@ -230,7 +236,18 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
         admin = ?node.admin_addr(),
         "serving"
     );
+    let service = Arc::clone(&node.service);
+    let announce = async {
+        service.ready().await;
+        // Test harnesses and installers of etcd wait for these very words.
+        tracing::info!("ready to serve client requests");
+        if let Err(error) = env::real::notify_supervisor() {
+            tracing::warn!(%error, "systemd cannot be told that this member is ready");
+        }
+        std::future::pending().await
+    };
     tokio::select! {
+        () = announce => {}
         ended = node.ended() => return ended,
         _ = terminate.recv() => tracing::info!("stopping: SIGTERM"),
         _ = interrupt.recv() => tracing::info!("stopping: SIGINT"),
@@ -245,6 +262,17 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 /// The directory cannot be read, or a member runs in it. Damage is no error.
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
     storage::inspect::inspect(&RealDisk::new(data_dir), member::WAL_DIR)
+}
+
+fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
+    let jwt = match &config.tokens {
+        Tokens::Jwt(settings) => Some(Arc::new(Jwt::open(settings).map_err(RunError::Jwt)?)),
+        Tokens::Off | Tokens::Simple => None,
+    };
+    Ok(service::Config {
+        jwt,
+        ..service::Config::of(config)
+    })
 }
 
 type Listening = (Vec<Box<dyn Listener>>, Vec<SocketAddr>);

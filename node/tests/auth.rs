@@ -3,7 +3,9 @@
 use crate::lone::Lone;
 use http_body_util::{BodyExt, Full};
 use prost::Message;
+use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Identity, Put, Terms};
+use quorate_node::config::{JwtSettings, Tokens};
 use quorate_node::internals::kv::auth::AuthOp;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -15,7 +17,7 @@ const B: &str = "Yg==";
 const C: &str = "Yw==";
 const D: &str = "ZA==";
 
-fn post(lone: &Lone, token: &str, path: &str, body: &Value) -> Value {
+pub fn post(lone: &Lone, token: &str, path: &str, body: &Value) -> Value {
     let head = format!("POST /v3/{path} HTTP/1.0\r\nAuthorization: {token}");
     let lines =
         std::io::BufRead::lines(std::io::BufReader::new(lone.send(&head, &body.to_string())));
@@ -93,7 +95,6 @@ async fn call(lone: &Lone, path: &str, token: Option<&str>) -> String {
 #[tokio::test]
 async fn every_call_of_the_descriptors_is_refused_unless_it_is_named_here() {
     let open = ["Authenticate", "AuthStatus"];
-    let unserved = ["Snapshot", "Downgrade"];
     // As they are sent here, these touch no key.
     let for_users = [
         "Txn",
@@ -126,11 +127,6 @@ async fn every_call_of_the_descriptors_is_refused_unless_it_is_named_here() {
                 (Some(&ada), "permission denied"),
             ] {
                 let answer = call(&lone, &path, token).await;
-                let refusal = if unserved.contains(&name) {
-                    "is not served"
-                } else {
-                    refusal
-                };
                 let is_allowed = token == Some(&ada) && for_users.contains(&name);
                 assert_eq!(
                     answer.contains(refusal),
@@ -267,5 +263,55 @@ async fn a_new_password_voids_tokens_and_neither_reaches_the_disk() {
     assert_eq!(
         ["$2a$04$", PASSWORD, &root[..16]].map(finds),
         [true, false, false]
+    );
+}
+
+#[tokio::test]
+async fn a_signed_token_outlives_a_restart_but_not_its_password() {
+    let restart = async |lone: Lone| {
+        let secret = lone.data.path().join("secret");
+        std::fs::write(&secret, lone.data.path().as_os_str().as_encoded_bytes()).unwrap();
+        let jwt = JwtSettings {
+            method: "HS256".to_owned(),
+            private_key: Some(secret),
+            public_key: None,
+            ttl_ms: 600_000,
+        };
+        lone.node.stop().await;
+        Lone::configured(lone.data, |config: &mut NodeConfig| {
+            config.tokens = Tokens::Jwt(jwt)
+        })
+        .await
+    };
+    let lone = restart(guarded().await).await;
+    let (ada, root) = (log_in(&lone, "ada"), log_in(&lone, "root"));
+    let lone = restart(lone).await;
+    let put = |key| post(&lone, &ada, "kv/put", &json!({"key": key}))["error"].clone();
+    assert_eq!(put(A), Value::Null);
+    assert_eq!(put(B), "etcdserver: permission denied");
+    post(
+        &lone,
+        &root,
+        "auth/user/changepw",
+        &json!({"name": "ada", "password": "new"}),
+    );
+    assert_eq!(put(A), "etcdserver: invalid auth token");
+}
+
+/// etcd has lost its check of permissions while an alarm was raised.
+#[tokio::test]
+async fn an_alarm_lets_nobody_past_the_permissions() {
+    let lone = guarded().await;
+    let (ada, root) = (log_in(&lone, "ada"), log_in(&lone, "root"));
+    let raise = json!({"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"});
+    let denied = "etcdserver: permission denied";
+    assert_eq!(
+        post(&lone, &ada, "maintenance/alarm", &raise)["error"],
+        denied
+    );
+    assert!(post(&lone, &root, "maintenance/alarm", &raise)["alarms"].is_array());
+    assert_eq!(
+        post(&lone, &ada, "kv/deleterange", &json!({"key": D}))["error"],
+        denied
     );
 }

@@ -663,7 +663,12 @@ fn show_applied(applied: &Applied) -> String {
     let revision = applied.revision;
     match &applied.result {
         Err(error) => format!("refused: {error}\n"),
-        Ok(Response::Done | Response::Lease { .. } | Response::LoggedIn(_)) => "done\n".to_owned(),
+        Ok(
+            Response::Done
+            | Response::Lease { .. }
+            | Response::LoggedIn(_)
+            | Response::Alarm { .. },
+        ) => "done\n".to_owned(),
         Ok(Response::Compact) => format!("compacted, revision {revision}\n"),
         Ok(Response::Put(result)) => {
             let mut text = format!("put, revision {revision}\n");

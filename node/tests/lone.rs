@@ -52,7 +52,12 @@ impl Lone {
     }
 
     async fn within(data: TempDir) -> Self {
-        let config = NodeConfig::managed("lone", data.path().join("data"));
+        Self::configured(data, |_| {}).await
+    }
+
+    pub async fn configured(data: TempDir, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let mut config = NodeConfig::managed("lone", data.path().join("data"));
+        change(&mut config);
         let node = start_as(NodeConfig {
             bcrypt_cost: 4,
             ..config

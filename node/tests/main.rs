@@ -2,6 +2,7 @@
 
 mod auth;
 mod auto_compaction;
+mod embedded;
 mod kv_large_delete;
 mod kv_model;
 mod kv_property;
@@ -9,6 +10,8 @@ mod kv_readers;
 mod kv_scripts;
 mod leases;
 mod lone;
+mod maintenance;
+mod openapi;
 mod provenance;
 mod quota;
 mod tls;

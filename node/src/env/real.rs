@@ -309,6 +309,22 @@ impl File for RealFile {
     }
 }
 
+/// Tells systemd that this process is ready, if it has asked for that (`Type=notify`).
+pub fn notify_supervisor() -> io::Result<()> {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    let Ok(name) = std::env::var("NOTIFY_SOCKET") else {
+        return Ok(());
+    };
+    let address = match name.strip_prefix('@') {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(name)?,
+    };
+    UnixDatagram::unbound()?
+        .send_to_addr(b"READY=1", &address)
+        .map(drop)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

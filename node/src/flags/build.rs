@@ -1,7 +1,7 @@
 //! From checked syntax to a [`NodeConfig`]: etcd's static flags.
 
 use super::read::Raw;
-use super::{CalledAs, LogConfig, LogOutput, UsageError, hot, tls, urls};
+use super::{CalledAs, LogConfig, LogOutput, UsageError, hot, tls, tokens, urls};
 use crate::config::{InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start};
 use std::path::PathBuf;
 
@@ -52,6 +52,11 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     let config = NodeConfig {
         data_dir,
         listen_client: urls::listen_addresses("listen-client-urls", client)?,
+        listen_unix: urls::socket_paths("listen-client-urls", client),
+        listen_http: match raw.text("listen-client-http-urls") {
+            "" => Vec::new(),
+            text => urls::listen_addresses("listen-client-http-urls", text)?,
+        },
         advertise_client_urls: urls::list("advertise-client-urls", &advertise_client)?,
         listen_peer: urls::listen_addresses("listen-peer-urls", raw.text("listen-peer-urls"))?,
         advertise_peer_urls,
@@ -100,6 +105,34 @@ fn managed(raw: &Raw) -> Result<Start, UsageError> {
         ));
     }
     Ok(Start::Managed)
+}
+
+/// Who a member of a new cluster is, by the flags that say only that: for a restore.
+///
+/// # Errors
+/// What a node would say to these flags.
+pub fn initial_member(
+    own_name: &str,
+    peer_urls: &str,
+    initial_cluster: Option<&str>,
+    token: &str,
+) -> Result<NodeConfig, UsageError> {
+    let given = [
+        ("initial-cluster", initial_cluster),
+        ("initial-cluster-token", Some(token)),
+    ];
+    let raw = Raw::of(
+        given
+            .into_iter()
+            .filter_map(|(flag, text)| Some((flag, text?.to_owned())))
+            .collect(),
+    );
+    let advertise_peer_urls = urls::list("initial-advertise-peer-urls", peer_urls)?;
+    Ok(NodeConfig {
+        start: static_start(&raw, own_name, &advertise_peer_urls)?,
+        advertise_peer_urls,
+        ..NodeConfig::managed(name(own_name, "name")?, PathBuf::new())
+    })
 }
 
 fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, UsageError> {
@@ -221,9 +254,9 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
             UsageError::invalid(format!("--bcrypt-cost={cost} is not between 4 and 31"))
         })?;
     config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
-    config.gateway = raw.bool("enable-grpc-gateway")?;
     // As in etcd, 0 means the default, and anything else at least 100 ms.
-    if let ms @ 1.. = super::compaction::duration_ms(raw, "watch-progress-notify-interval")? {
+    let flag = "watch-progress-notify-interval";
+    if let ms @ 1.. = super::compaction::duration_ms(flag, raw.text(flag))? {
         config.watch_progress_ms = ms.max(100);
     }
     let learners = positive(raw, "max-learners")?;
@@ -236,13 +269,37 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     config.max_learners = learners as usize;
     let streams = positive(raw, "max-concurrent-streams")?;
     config.max_concurrent_streams = u32::try_from(streams).unwrap_or(u32::MAX);
-    config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
-    config.history_authors = raw.bool("history-authors")?;
     config.host_whitelist = urls::hosts("host-whitelist", raw.text("host-whitelist"))?;
     let epoch = raw.number("epoch")?;
     config.epoch = u64::try_from(epoch)
         .map_err(|_| UsageError::invalid(format!("--epoch={epoch} must not be negative")))?;
+    with_switches(raw, config)
+}
+
+fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
+    config.gateway = raw.bool("enable-grpc-gateway")?;
+    config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
+    config.history_authors = raw.bool("history-authors")?;
+    config.tokens = tokens::tokens(raw.text("auth-token"))?;
+    config.quota_alarm = match raw.text("quota-alarm") {
+        // A managed cluster must not wait for a person.
+        "" => config.start != Start::Managed,
+        _ => raw.bool("quota-alarm")?,
+    };
+    config.force_new_cluster = raw.bool("force-new-cluster")?;
+    if config.force_new_cluster {
+        refuse_if_managed(raw, "force-new-cluster")?;
+    }
     Ok(config)
+}
+
+pub(super) fn refuse_if_managed(raw: &Raw, flag: &str) -> Result<(), UsageError> {
+    if !raw.bool("managed")? {
+        return Ok(());
+    }
+    Err(UsageError::invalid(format!(
+        "--{flag} would take this node from whoever manages it; leave it out"
+    )))
 }
 
 fn positive(raw: &Raw, flag: &str) -> Result<u64, UsageError> {

@@ -136,8 +136,7 @@ fn number(digits: &str) -> u128 {
 }
 
 /// Rounded up, so that only 0 becomes 0.
-pub(super) fn duration_ms(raw: &Raw, flag: &str) -> Result<u64, UsageError> {
-    let text = raw.text(flag);
+pub(super) fn duration_ms(flag: &str, text: &str) -> Result<u64, UsageError> {
     duration_ns(text).map(to_ms).ok_or_else(|| {
         UsageError::invalid(format!(
             "--{flag}={} is not a duration such as 5s or 10m",

@@ -1,11 +1,13 @@
 //! The command line and environment of a node: etcd's flags and `ETCD_*` variables, and a short
-//! form for trying it out by hand. Text in, [`NodeConfig`] out; nothing is opened or started.
+//! form for trying it out by hand. Text in, [`NodeConfig`] out; only `--config-file` is opened.
 //!
 //! May assume nothing about its input. Must not know: sockets, disks, the replica. Host names are
 //! resolved here, because a listener needs an address.
 
 mod build;
 mod compaction;
+mod file;
+mod gates;
 mod help;
 mod hot;
 mod read;
@@ -13,11 +15,13 @@ mod settings;
 mod short;
 mod table;
 mod tls;
+mod tokens;
 mod urls;
 
 use crate::config::NodeConfig;
 use std::collections::BTreeMap;
 
+pub use build::initial_member;
 pub(crate) use hot::hot_over;
 pub use settings::check_settings;
 
@@ -101,13 +105,21 @@ pub fn parse(
     args: &[String],
     env: &BTreeMap<String, String>,
 ) -> Result<Request, UsageError> {
-    let raw = read::read(args, env)?;
+    let mut raw = read::read(args, env)?;
     if raw.help {
         return Ok(Request::Print(help::text(called_as)));
     }
     if raw.version {
         return Ok(Request::Print(version(called_as)));
     }
+    let path = raw.text("config-file");
+    if !path.is_empty() {
+        build::refuse_if_managed(&raw, "config-file")?;
+        raw = read::read(&file::arguments(path)?, &BTreeMap::new())?;
+    }
+    raw.warnings
+        .extend(gates::warnings(raw.text("feature-gates"))?);
+    tls::drop_unused_peer_files(&mut raw);
     let config = if raw.is_set("id") || raw.is_set("port") || raw.is_set("peers") {
         short::build(&raw)?
     } else {

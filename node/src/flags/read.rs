@@ -36,6 +36,10 @@ impl Raw {
         self.values.contains_key(name)
     }
 
+    pub(super) fn unset(&mut self, name: &str) {
+        self.values.remove(name);
+    }
+
     /// The given value or the default.
     pub(super) fn text(&self, name: &str) -> &str {
         self.values

@@ -20,6 +20,7 @@ const EXCLUDED: &[&str] = &[
     "name",
     "listen-peer-urls",
     "listen-client-urls",
+    "listen-client-http-urls",
     "initial-advertise-peer-urls",
     "advertise-client-urls",
     "initial-cluster",

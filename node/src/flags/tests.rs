@@ -417,3 +417,72 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
         assert_eq!(error.exit_code, 1, "{line}");
     }
 }
+
+fn warnings(line: &str) -> String {
+    match request(line, &[]) {
+        Ok(Request::Run(_, log)) => log.warnings.join("\n"),
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+#[test]
+fn what_installers_pass_regardless_starts_with_a_warning() {
+    assert!(warnings("--feature-gates=InitialCorruptCheck=true").contains("hashkv"));
+    assert!(warnings("--experimental-initial-corrupt-check").contains("no effect"));
+    let plain = "--listen-peer-urls http://127.0.0.1:1 --peer-cert-file c --peer-key-file k";
+    assert!(warnings(plain).contains("can act as a member"));
+    assert!(config(plain).tls.peer.is_none());
+}
+
+#[test]
+fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
+    for (line, part) in [
+        ("--feature-gates=Fast=true", "names no gate"),
+        ("--feature-gates=CompactHashCheck=true", "not served"),
+        ("--auth-token=jwt,sign-method=none", "choose EdDSA"),
+        ("--auth-token=jwt,sign-method=HS256,key=k", "priv-key="),
+        ("--listen-peer-urls=unix://a", "only --listen-client-urls"),
+        (
+            "--listen-client-http-urls=https://127.0.0.1:1",
+            "needs --cert-file",
+        ),
+        (
+            "--managed --listen-admin=127.0.0.1:1 --force-new-cluster",
+            "whoever manages",
+        ),
+        ("--managed --config-file=f", "whoever manages"),
+        ("--config-file=/dev/zero", "longer than"),
+    ] {
+        assert!(
+            refused(line).message.contains(part),
+            "{line}: {}",
+            refused(line)
+        );
+    }
+}
+
+#[test]
+fn a_config_file_takes_the_place_of_all_flags() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let yaml = "
+        name: a
+        wal-dir:
+        log-outputs: [stderr]
+        watch-progress-notify-interval: 5000000000
+        listen-peer-urls: https://127.0.0.1:1
+        client-transport-security: {cert-file: '', auto-tls: false}
+        peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca, allowed-cn: [us]}";
+    std::fs::write(&file, yaml).unwrap();
+    let config = config(&format!(
+        "--max-txn-ops=1 --config-file={}",
+        file.path().display()
+    ));
+    assert_eq!(
+        (&*config.name, config.max_txn_ops, config.watch_progress_ms),
+        ("a", 128, 5000)
+    );
+    assert_eq!(
+        config.tls.peer.unwrap().allowed,
+        Allowed::CommonName("us".to_owned())
+    );
+}

@@ -2,7 +2,8 @@
 //!
 //! One rule above all: a port is never plaintext where TLS was asked for, and never half of each.
 //! The scheme of its URLs and its certificate files must say the same. `--client-plaintext` alone
-//! lets clients without TLS in as well, said and not guessed. No file is opened here.
+//! lets clients without TLS in as well, said and not guessed; etcd's one exception is
+//! [`drop_unused_peer_files`]. No file is opened here.
 
 use super::read::Raw;
 use super::{UsageError, urls};
@@ -100,6 +101,26 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     })
 }
 
+/// As in etcd, members whose URLs all say `http://` speak without TLS, whatever files they have:
+/// many installations pass them regardless.
+pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
+    let mut listened = raw.text("listen-peer-urls").split(',');
+    if !raw.is_set("listen-peer-urls")
+        || raw.text(PEER.cert).is_empty()
+        || listened.any(|url| urls::is_secure(url.trim()))
+    {
+        return;
+    }
+    for flag in FLAGS.iter().filter(|flag| flag.starts_with("peer-")) {
+        raw.unset(flag);
+    }
+    raw.warnings.push(
+        "--listen-peer-urls is plaintext, so --peer-cert-file is not used, and anybody who reaches \
+         that port can act as a member; write https://"
+            .to_owned(),
+    );
+}
+
 /// Refuses peer URLs whose scheme is not that of the peer port.
 pub(super) fn peer_urls_agree<'a>(
     tls: &Settings,
@@ -178,6 +199,9 @@ fn version(raw: &Raw, flag: &str, default: Version) -> Result<Version, UsageErro
 fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let files = files(raw, &CLIENT, common)?;
     schemes_agree(raw, "listen-client-urls", &CLIENT, files.is_some())?;
+    if !raw.text("listen-client-http-urls").is_empty() {
+        schemes_agree(raw, "listen-client-http-urls", &CLIENT, files.is_some())?;
+    }
     let Some(mut tls) = files else {
         return Ok(None);
     };

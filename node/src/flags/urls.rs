@@ -4,6 +4,7 @@ use super::UsageError;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use quorate_api::host::is_host;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
 
 /// Splits a comma-separated list and checks each URL; the result keeps order.
 pub(super) fn list(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
@@ -20,13 +21,31 @@ pub(super) fn list(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
     Ok(urls)
 }
 
-/// Checks that a URL is `http://host:port` or `https://host:port` and nothing more.
+/// Checks that a URL is `http://host:port` or `https://host:port`, or a client's unix socket.
 pub(super) fn check(flag: &str, url: &str) -> Result<(), UsageError> {
+    if socket_path(flag, url).is_some() {
+        return Ok(());
+    }
     host_and_port(flag, url).map(|_| ())
 }
 
+/// The file behind `unix://path` or `unixs://path`, if the flag may name one.
+fn socket_path<'a>(flag: &str, url: &'a str) -> Option<&'a str> {
+    let (scheme, path) = url.split_once("://")?;
+    let is_for_clients = matches!(flag, "listen-client-urls" | "advertise-client-urls");
+    let fits = !path.is_empty() && url.len() <= URL_BYTES_MAX;
+    (matches!(scheme, "unix" | "unixs") && is_for_clients && fits).then_some(path)
+}
+
+pub(super) fn socket_paths(flag: &str, text: &str) -> Vec<PathBuf> {
+    let paths = text
+        .split(',')
+        .filter_map(|url| socket_path(flag, url.trim()));
+    paths.map(PathBuf::from).collect()
+}
+
 pub(super) fn is_secure(url: &str) -> bool {
-    url.starts_with("https://")
+    url.starts_with("https://") || url.starts_with("unixs://")
 }
 
 fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageError> {
@@ -43,7 +62,7 @@ fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageEr
         .or_else(|| url.strip_prefix("https://"));
     let Some(rest) = rest else {
         return if url.starts_with("unix") {
-            refuse("unix sockets are not served")
+            refuse("only --listen-client-urls and --advertise-client-urls take unix://PATH")
         } else {
             refuse("the scheme is missing or unknown")
         };
@@ -71,6 +90,9 @@ fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageEr
 pub(super) fn listen_addresses(flag: &str, text: &str) -> Result<Vec<SocketAddr>, UsageError> {
     let mut addresses = Vec::new();
     for url in list(flag, text)? {
+        if socket_path(flag, &url).is_some() {
+            continue;
+        }
         let (host, port) = host_and_port(flag, &url)?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let host = if host == "localhost" {

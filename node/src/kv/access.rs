@@ -43,6 +43,7 @@ impl<'a> Access<'a> {
             Op::Lease(LeaseOp::Checkpoint { .. })
             | Op::Compact(_)
             | Op::Auth(_)
+            | Op::Alarm { .. }
             | Op::ClusterVersion(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,

@@ -3,6 +3,7 @@
 //! First byte: format version. Then eight bytes for the time, which the leader fills in; who waits,
 //! the operation, and who asked, as the table at the end of this file says.
 
+use super::alarms::Alarm;
 use super::auth::{AuthOp, Credentials, Login};
 use super::error::Error;
 use super::leases::LeaseOp;
@@ -68,6 +69,10 @@ pub enum Op {
     Lease(LeaseOp),
     Auth(AuthOp),
     Login(Login),
+    Alarm {
+        alarm: Alarm,
+        raised: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +137,7 @@ impl Op {
             | Self::ClusterVersion(_)
             | Self::Lease(_)
             | Self::Auth(_)
+            | Self::Alarm { .. }
             | Self::Login(_) => OpKind::Internal,
             Self::Put(_) => OpKind::Put,
             Self::DeleteRange(_) => OpKind::DeleteRange,
@@ -155,6 +161,9 @@ pub enum Response {
     Done,
     /// By the entry of this index.
     LoggedIn(u64),
+    Alarm {
+        was_raised: bool,
+    },
     /// To a grant or a renewal.
     Lease {
         id: LeaseId,
@@ -240,6 +249,7 @@ codec! {
         7 = Lease(op),
         8 = Auth(op),
         9 = Login(login),
+        10 = Alarm { alarm, raised },
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

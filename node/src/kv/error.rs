@@ -48,6 +48,8 @@ pub enum Error {
     Auth(AuthError),
     #[error("database space exceeded")]
     NoSpace,
+    #[error("corrupt cluster")]
+    Corrupt,
     #[error("member ID already exist")]
     MemberIdExists,
     #[error("this member ID was removed and never returns")]

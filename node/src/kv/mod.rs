@@ -8,7 +8,9 @@
 //! `reader`, `weigh`, `provenance`, `history`, `journal`, `events`, `leases`, `auth`, `access`.
 
 mod access;
+mod alarms;
 pub mod auth;
+mod backup;
 mod change;
 pub mod command;
 mod compactor;
@@ -42,7 +44,10 @@ mod weigh;
 mod tests;
 
 pub use crate::caller::{Caller, Identity};
+pub use crate::storage::revision_log::Archive;
 pub use access::Access;
+pub use alarms::{Alarm, AlarmKind};
+pub use backup::{Import, Imported};
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};
 pub use compactor::{Compactor, Progress, Pruned};
 pub use error::{Error, Fatal};

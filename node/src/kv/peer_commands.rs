@@ -41,6 +41,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)
+        | Op::Alarm { .. }
         | Op::Login(_)
         | Op::Put(_)
         | Op::DeleteRange(_)

@@ -19,6 +19,7 @@ pub fn cost(op: &Op) -> u64 {
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)
+        | Op::Alarm { .. }
         | Op::Login(_)
         | Op::DeleteRange(_)
         | Op::Compact(_)

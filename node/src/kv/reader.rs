@@ -3,6 +3,7 @@
 //! A read is at one revision from beginning to end. It looks into the index in bounded chunks
 //! under the lock and reads values outside of it; pins keep what it needs in index and log.
 
+use super::alarms::Alarm;
 use super::auth::Auth;
 use super::error::Error;
 use super::hash::{self, HashKv};
@@ -75,6 +76,10 @@ impl Reader {
         self.shared.auth.load_full()
     }
 
+    pub fn alarms(&self) -> Vec<Alarm> {
+        self.shared.state.read().alarms.iter().copied().collect()
+    }
+
     pub fn lease(&self, id: LeaseId) -> Option<Lease> {
         self.shared.state.read().leases.get(id)
     }
@@ -85,6 +90,11 @@ impl Reader {
 
     pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
         self.shared.state.read().leases.keys(id).cloned().collect()
+    }
+
+    /// Stops counting at `limit`.
+    pub fn count_lease_keys(&self, id: LeaseId, limit: usize) -> usize {
+        self.shared.state.read().leases.keys(id).take(limit).count()
     }
 
     /// Executes a range, checked by [`super::validate::range`] before.

@@ -4,6 +4,7 @@
 //! would miss the cache some twenty times. So records are collected, sorted by key and inserted
 //! along the tree, a batch at a time.
 
+use super::alarms::{self, Alarm};
 use super::auth::{Auth, Row};
 use super::error::Fatal;
 use super::index::{Index, Version};
@@ -16,6 +17,7 @@ use super::types::{Interval, LeaseId};
 use crate::codec::{Codec, DecodeError, Reader};
 use crate::storage::revision_log::{MetaKind, Recovered, Revision};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// The revision of a store in which nothing was written.
@@ -30,6 +32,7 @@ pub(super) struct Rebuild {
     index: Index,
     journal: Journal,
     leases: Leases,
+    alarms: BTreeSet<Alarm>,
     auth: Auth,
     /// Why a row could not be read.
     unreadable: Option<DecodeError>,
@@ -48,6 +51,7 @@ impl Default for Rebuild {
             index: Index::default(),
             journal: Journal::default(),
             leases: Leases::default(),
+            alarms: BTreeSet::new(),
             auth: Auth::default(),
             unreadable: None,
             batch: Batch::default(),
@@ -140,6 +144,9 @@ impl Rebuild {
             (MetaKind::Lease, _) => self
                 .leases
                 .set(decode_row(key)?, decode_unless_gone(bytes)?),
+            (MetaKind::Alarm, _) => {
+                _ = alarms::set(&mut self.alarms, decode_row(key)?, !bytes.is_empty())
+            }
             (MetaKind::Auth, _) => match decode_row(key)? {
                 Row::Status => self.auth.status = decode_row(bytes)?,
                 Row::User(name) => _ = self.auth.set_user(&name, decode_unless_gone(bytes)?),
@@ -189,6 +196,7 @@ impl Rebuild {
             index: self.index,
             journal: self.journal,
             leases: self.leases,
+            alarms: self.alarms,
             revision,
             made_ms: self.made_ms,
             timeline: self.timeline,

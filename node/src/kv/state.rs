@@ -6,6 +6,7 @@
 //! the middle of a command (`writing`), the tree holds newer ones, and counts of the tree are not
 //! those of `revision`.
 
+use super::alarms::Alarm;
 use super::auth::{Auth, Sessions};
 use super::counts::Counts;
 use super::error::Error;
@@ -17,7 +18,7 @@ use super::provenance::{Authors, Timeline};
 use crate::env::locks::{Mutex, RwLock};
 use crate::storage::revision_log::LogReader;
 use arc_swap::ArcSwap;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Entries looked at in one hold of the lock: some ten microseconds.
@@ -28,6 +29,7 @@ pub(super) struct State {
     pub(super) index: Index,
     pub(super) journal: Journal,
     pub(super) leases: Leases,
+    pub(super) alarms: BTreeSet<Alarm>,
     /// The newest revision that readers may see.
     pub(super) revision: i64,
     /// When the last change was made; see `provenance`.
@@ -67,6 +69,7 @@ impl State {
             index: Index::default(),
             journal: Journal::default(),
             leases: Leases::default(),
+            alarms: self.alarms.clone(),
             timeline: Timeline::default(),
             ..*self
         }

@@ -7,6 +7,7 @@
 mod leases;
 
 use super::access::{Access, authorize};
+use super::alarms::{self, Alarm};
 use super::auth::{AuthOp, Row};
 use super::change::Change;
 use super::command::{Applied, Command, Compact, Op, OpKind, RequestId, Response};
@@ -24,13 +25,13 @@ use super::txn::{self, Check, Run};
 use super::types::{DeleteRange, LeaseId, Put, PutResult, Revision, Txn};
 use super::walk::View;
 use crate::caller::{Caller, Identity};
-use crate::codec::Codec;
+use crate::codec::{Codec, encoded};
 use crate::env::Disk;
 use crate::storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
 };
 use bytes::Bytes;
-use quorate_raft::{EntryId, LogIndex, Membership};
+use quorate_raft::{EntryId, LogIndex, Membership, SnapshotMeta};
 use std::sync::Arc;
 
 pub struct Store {
@@ -193,6 +194,28 @@ impl Store {
         Ok(command.map(|command| (command.request, applied)))
     }
 
+    /// Makes this the state of a new cluster, which begins with the membership entry `first`: the
+    /// old members and their alarms go. With a `bump` the revision leaps by so much, and all before
+    /// it counts as compacted. Durable on return.
+    pub fn hand_to_new_cluster(
+        mut self,
+        first: &SnapshotMeta,
+        context: &Arc<[u8]>,
+        bump: u64,
+    ) -> Result<(), Fatal> {
+        self.shared.members.store(Arc::default());
+        self.apply_membership(first.last, &first.membership, context)?;
+        for alarm in self.reader().alarms() {
+            self.set_alarm(alarm, false);
+        }
+        if bump > 0 {
+            let revision = self.revision().cast_unsigned() + bump;
+            self.record(&Record::Compaction { revision, made: 0 });
+        }
+        self.end_batch();
+        Ok(self.log.flush_all()?)
+    }
+
     pub fn end_batch(&mut self) {
         self.log.mark(AppliedMark {
             applied: self.applied,
@@ -231,11 +254,7 @@ impl Store {
 
     /// Writes a row of one of the tables; `None` says that it is gone.
     fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
-        let (mut key, mut bytes) = (Vec::new(), Vec::new());
-        name.write(&mut key);
-        if let Some(row) = row {
-            row.write(&mut bytes);
-        }
+        let (key, bytes) = (encoded(name), row.map(encoded).unwrap_or_default());
         self.record(&Record::Meta {
             kind,
             key: &key,
@@ -251,8 +270,13 @@ impl Store {
                 Access::of(&command.op),
             )?;
         }
+        alarms::check(&self.shared.state.read().alarms, &command.op)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
+            Op::Alarm { alarm, raised } => {
+                let was_raised = self.set_alarm(*alarm, *raised);
+                Ok((self.revision(), Response::Alarm { was_raised }))
+            }
             Op::Put(put) => {
                 let made = self.made(command);
                 self.put(put, made, answer)
@@ -410,6 +434,15 @@ impl Store {
         Ok((current, Response::Compact))
     }
 
+    /// Returns whether it was raised before.
+    fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {
+        let was_raised = alarms::set(&mut self.shared.state.write().alarms, alarm, raised);
+        if raised != was_raised {
+            self.save_row(MetaKind::Alarm, &alarm, raised.then_some(&true));
+        }
+        was_raised
+    }
+
     fn change_auth(&mut self, op: &AuthOp) -> Result<(), Error> {
         let (auth, rows) = self.shared.auth.load().changed(op)?;
         for row in rows.iter().chain([&Row::Status]) {
@@ -424,6 +457,11 @@ impl Store {
     }
 
     fn save_members(&mut self, members: Members) {
+        for alarm in self.reader().alarms() {
+            if members.removed.contains(&alarm.member) {
+                self.set_alarm(alarm, false);
+            }
+        }
         let bytes = members.encode();
         let record = Record::Meta {
             kind: MetaKind::Membership,

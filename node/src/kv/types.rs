@@ -107,14 +107,17 @@ impl Interval {
 /// One key as it stood at a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
+    /// Any bytes, but never none.
     pub key: Bytes,
     /// Revision of the put that (re-)created it.
     pub create_revision: Revision,
+    /// Revision of the last put.
     pub mod_revision: Revision,
     /// Puts since the creation, counting that one.
     pub version: i64,
     /// The value; empty when only keys were asked for.
     pub value: Bytes,
+    /// The lease with which it ends.
     pub lease: LeaseId,
 }
 
@@ -257,14 +260,28 @@ pub struct Put {
     pub ignore_lease: bool,
 }
 
+impl Put {
+    /// Without a lease or any option.
+    pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        Self {
+            key: key.into(),
+            value: value.into(),
+            ..Self::default()
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PutResult {
     pub prev_kv: Option<KeyValue>,
 }
 
+/// Deletes the keys of an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteRange {
+    /// Which keys are to go.
     pub interval: Interval,
+    /// Return what they held.
     pub prev_kv: bool,
 }
 
@@ -280,7 +297,9 @@ pub struct DeleteRangeResult {
 pub struct Txn {
     /// All must hold for `success` to run.
     pub compare: Vec<Compare>,
+    /// Run in order if all compares hold.
     pub success: Vec<TxnOp>,
+    /// Run in order if one does not.
     pub failure: Vec<TxnOp>,
 }
 
@@ -292,11 +311,13 @@ pub struct Compare {
     /// What of the key, and the operand. An operand of another kind than the target is read as 0
     /// or empty: whoever decodes the wire puts that in.
     pub target: CompareTarget,
+    /// How the key must stand to the operand.
     pub result: CompareResult,
 }
 
 /// What a [`Compare`] looks at, with its operand. A missing key has 0 everywhere and no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "named as in etcd")]
 pub enum CompareTarget {
     Version(i64),
     Create(Revision),
@@ -308,7 +329,9 @@ pub enum CompareTarget {
     Unknown,
 }
 
+/// The operator of a [`Compare`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "named as in etcd")]
 pub enum CompareResult {
     Equal,
     Greater,
@@ -319,6 +342,7 @@ pub enum CompareResult {
 }
 
 impl CompareResult {
+    /// By its number in etcd's messages.
     pub fn from_wire(number: i32) -> Self {
         match number {
             0 => Self::Equal,
@@ -330,19 +354,23 @@ impl CompareResult {
     }
 }
 
+/// One step of a [`Txn`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "named as in etcd")]
 pub enum TxnOp {
     Range(RangeRequest),
     Put(Put),
     DeleteRange(DeleteRange),
     /// A transaction within: its compares see the state before the outermost one.
     Txn(Txn),
-    /// A request without content; refused by [`crate::kv::validate`].
+    /// A request without content, which is refused.
     Empty,
 }
 
+/// What a [`Txn`] has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnResult {
+    /// Whether all compares held.
     pub succeeded: bool,
     /// One per operation run, in order.
     pub responses: Vec<TxnOpResult>,
@@ -351,6 +379,7 @@ pub struct TxnResult {
 /// Answer to one [`TxnOp`]. `revision` is that of its header: the revision before the txn, one
 /// more as soon as the txn has changed something.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "named as in etcd")]
 pub enum TxnOpResult {
     /// Of a range; the header's revision is in it.
     Range(RangeResult),

@@ -14,10 +14,12 @@ mod types;
 #[cfg(test)]
 use crate::kv;
 pub use crate::kv::Member;
+pub use driver::history::HISTORY_DIR;
 pub use handle::Handle;
 pub use life::directory::Directory;
 pub use life::error::LifeError;
-pub use life::genesis::WAL_DIR;
+pub use life::genesis::{WAL_DIR, from_static_list};
+pub use life::restore::adopt_history;
 pub use life::running::Running;
 pub use types::{
     AdminError, Bootstrap, Join, MemberStatus, MembershipView, Phase, Recover, RequestError, Role,

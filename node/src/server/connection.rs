@@ -62,19 +62,34 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
+/// What a client port serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Surface {
+    All,
+    Grpc,
+    Http,
+}
+
 pub(super) struct Connection {
     pub(super) context: Arc<Context>,
     pub(super) client: Client,
     /// Whether nobody in between can read or change what is said.
     pub(super) is_secure: bool,
+    pub(super) surface: Surface,
     unfinished: AtomicUsize,
 }
 
 impl Connection {
-    pub(super) fn new(context: Arc<Context>, caller: Caller, is_secure: bool) -> Self {
+    pub(super) fn new(
+        context: Arc<Context>,
+        caller: Caller,
+        is_secure: bool,
+        surface: Surface,
+    ) -> Self {
         Self {
             client: context.service.client(caller),
             is_secure,
+            surface,
             unfinished: AtomicUsize::new(0),
             context,
         }
@@ -262,7 +277,7 @@ async fn exchange(
     mut respond: SendResponse<Bytes>,
 ) {
     let (head, body) = request.into_parts();
-    if grpc::is_grpc(&head.headers) {
+    if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
     }
     let answer = Box::pin(plain(

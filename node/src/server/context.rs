@@ -12,6 +12,7 @@ use crate::settings::Settings;
 use crate::tls;
 use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -24,6 +25,8 @@ const _: () = assert!((CONCURRENT_STREAMS_MAX as usize) < INFLIGHT_REQUESTS_MAX)
 #[derive(Clone, Debug)]
 pub struct Config {
     pub listen_client: Vec<SocketAddr>,
+    pub listen_unix: Vec<PathBuf>,
+    pub listen_http: Vec<SocketAddr>,
     pub listen_admin: Option<SocketAddr>,
     pub listen_metrics: Vec<SocketAddr>,
     pub name: String,
@@ -41,6 +44,8 @@ impl Config {
     pub fn of(node: &NodeConfig, descriptors: u64) -> Self {
         Self {
             listen_client: node.listen_client.clone(),
+            listen_unix: node.listen_unix.clone(),
+            listen_http: node.listen_http.clone(),
             listen_admin: node.listen_admin,
             listen_metrics: node.listen_metrics.clone(),
             name: node.name.clone(),

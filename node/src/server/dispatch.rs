@@ -5,12 +5,13 @@
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::{auth, convert, health, txn_wire};
-use crate::kv::{Compact, LeaseId, Revision};
+use crate::kv::{Alarm, AlarmKind, Compact, LeaseId, Revision};
 use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::alarm_request::AlarmAction;
 use quorate_api::history::v1 as history;
+use quorate_api::limits::ETCD_CLUSTER_VERSION;
 use quorate_api::moment::Moment;
 use quorate_api::{v3electionpb, v3lockpb};
 
@@ -65,9 +66,13 @@ pub(super) async fn answer(
             let answer = Box::pin(election(service, call, rpc, message)).await;
             answer.map_err(|status| Status::new(Code::Unknown, status.message))
         }
-        Rpc::Alarm | Rpc::Hash | Rpc::Status | Rpc::Defragment | Rpc::HashKv | Rpc::MoveLeader => {
-            maintenance(service, call, rpc, message).await
-        }
+        Rpc::Alarm
+        | Rpc::Hash
+        | Rpc::Status
+        | Rpc::Defragment
+        | Rpc::HashKv
+        | Rpc::MoveLeader
+        | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
         Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),
@@ -77,7 +82,7 @@ pub(super) async fn answer(
         | Rpc::Observe
         | Rpc::HealthWatch
         | Rpc::Reflection
-        | Rpc::Unserved => not_unary(),
+        | Rpc::Snapshot => not_unary(),
     }
 }
 
@@ -150,16 +155,22 @@ async fn maintenance(
     let header = |revision| Some(convert::header(&service.member(), revision));
     match rpc {
         Rpc::Alarm => {
-            let request: pb::AlarmRequest = decode(message)?;
-            let revision = call
-                .alarm(
-                    request.action() != AlarmAction::Get,
-                    request.action() == AlarmAction::Activate,
-                )
-                .await?;
+            let (revision, alarms) = alarm(call, decode(message)?).await?;
             encode(&pb::AlarmResponse {
                 header: header(revision),
-                alarms: Vec::new(),
+                alarms,
+            })
+        }
+        Rpc::Downgrade => {
+            let request: pb::DowngradeRequest = decode(message)?;
+            let cancels = request.action() == pb::downgrade_request::DowngradeAction::Cancel;
+            let revision = call
+                .downgrade((!cancels).then_some(&request.version))
+                .await?;
+            let version = ETCD_CLUSTER_VERSION.trim_end_matches(".0").to_owned();
+            encode(&pb::DowngradeResponse {
+                header: header(revision),
+                version,
             })
         }
         Rpc::Status => {
@@ -196,6 +207,37 @@ async fn maintenance(
         }
         _ => not_unary(),
     }
+}
+
+async fn alarm(
+    call: Call<'_>,
+    request: pb::AlarmRequest,
+) -> Result<(Revision, Vec<pb::AlarmMember>), Status> {
+    let kind = match request.alarm() {
+        pb::AlarmType::None => None,
+        pb::AlarmType::Nospace => Some(AlarmKind::NoSpace),
+        pb::AlarmType::Corrupt => Some(AlarmKind::Corrupt),
+    };
+    let named = kind.map(|kind| Alarm {
+        kind,
+        member: request.member_id,
+    });
+    let (revision, mut alarms) = match request.action() {
+        AlarmAction::Get => call.alarms().await?,
+        action => {
+            call.set_alarm(named, action == AlarmAction::Activate)
+                .await?
+        }
+    };
+    alarms.retain(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
+    let convert = |alarm: Alarm| pb::AlarmMember {
+        member_id: alarm.member,
+        alarm: match alarm.kind {
+            AlarmKind::NoSpace => pb::AlarmType::Nospace.into(),
+            AlarmKind::Corrupt => pb::AlarmType::Corrupt.into(),
+        },
+    };
+    Ok((revision, alarms.into_iter().map(convert).collect()))
 }
 
 async fn provenance(

@@ -16,20 +16,15 @@ use http::{HeaderMap, HeaderName, Response, StatusCode, request};
 use http_body_util::BodyExt;
 use prost::Message as _;
 use prost_reflect::{
-    DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor,
-    SerializeOptions,
+    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use serde_json::{Value, json};
 use std::future::ready;
-use std::sync::LazyLock;
 
 /// A longer message is turned into JSON away from the threads that serve.
 const SHORT_BYTES: usize = 64 << 10;
 /// A value of three bytes takes hundreds while it is converted.
 const VALUES_MAX: usize = 1 << 15;
-
-static DESCRIPTORS: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(quorate_api::DESCRIPTORS).expect("they are generated"));
 
 /// What follows the gateway's own part of a path.
 pub(super) fn route(path: &str) -> Option<&str> {
@@ -139,10 +134,7 @@ async fn streamed(
 }
 
 fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
-    method.check_served()?;
-    let (service, name) = method.names();
-    let service = DESCRIPTORS.get_service_by_name(service);
-    let found = service.and_then(|service| service.methods().find(|it| it.name() == name));
+    let found = method.descriptor();
     Ok(found.expect("methods with a path in the gateway are etcd's"))
 }
 
@@ -265,6 +257,7 @@ impl ObjectScan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::methods::DESCRIPTORS;
 
     #[test]
     fn a_flood_of_empty_values_is_refused_before_it_is_converted() {

@@ -47,14 +47,13 @@ pub(super) async fn serve(
     };
     method.counters.started.inc();
     let handled = Handled(method, Code::Cancelled);
-    let ended = match (method.check_served(), method.kind) {
-        (Err(status), _) => Err(status),
-        (Ok(()), Kind::Unary) => unary(connection, method, head.headers, body, &mut respond).await,
-        (Ok(()), _) if method.rpc == Rpc::Reflection => {
+    let ended = match method.kind {
+        Kind::Unary => unary(connection, method, head.headers, body, &mut respond).await,
+        _ if method.rpc == Rpc::Reflection => {
             let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
             return handled.with(code);
         }
-        (Ok(()), _) => {
+        _ => {
             Box::pin(streamed(
                 connection,
                 method,

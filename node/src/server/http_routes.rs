@@ -4,12 +4,12 @@
 //! answered with JSON that says what happened and what to do.
 //! Must not know: gRPC, HTTP versions.
 
-use super::connection::{Connection, collect};
+use super::connection::{Connection, Surface, collect};
 use super::percent;
 use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong_method};
 use super::receive::{Pieces, Unreceived};
 use super::reply::{self, KeyValueJson, Payload, Problem, textual};
-use super::{gateway, info, probes, sse};
+use super::{gateway, info, openapi, probes, sse};
 use crate::kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyChange, LeaseId, Put,
     RangeRequest, Revision, Txn, TxnOp, TxnOpResult,
@@ -53,6 +53,13 @@ pub(super) async fn answer(
     let context = &*connection.context;
     let admitted = context.config.hosts.admit(head, connection.is_secure);
     let (route, answer) = match admitted {
+        Ok(()) if connection.surface == Surface::Grpc => {
+            let remedy = "Ask at an address in --listen-client-http-urls of this member.";
+            (
+                "refused",
+                Err(Problem::missing("this port serves gRPC only", remedy)),
+            )
+        }
         Ok(()) => routed(connection, head, body).await,
         Err(problem) => ("refused", Err(problem)),
     };
@@ -91,6 +98,10 @@ async fn routed(
         "/version" => ("/version", get(head, || Ok(info::version(context)))),
         "/status" => ("/status", get(head, || Ok(info::status(context)))),
         "/metrics" => ("/metrics", get(head, || Ok(info::metrics(context)))),
+        "/openapi.json" => {
+            let document = || Ok(reply::json(StatusCode::OK, &openapi::document(context)));
+            ("/openapi.json", get(head, document))
+        }
         "/key" | "/key/" => ("/key", list(call, head).await),
         _ if path == "/livez" || path.starts_with("/livez/") => {
             ("/livez", probes::probe(context, head, Probe::Live).await)
@@ -121,7 +132,7 @@ fn unknown_path(path: &str) -> Problem {
     Problem::missing(
         format!("there is nothing at {path}"),
         "Known paths: /key/NAME, /key?prefix=TEXT, /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
-         /status, /health, /livez, /readyz, /version, /metrics, /v3/…; \
+         /status, /health, /livez, /readyz, /version, /metrics, /openapi.json, /v3/…; \
          gRPC is served on the same port.",
     )
 }

@@ -4,6 +4,11 @@
 
 use crate::metrics::{MethodMetrics, ServerMetrics};
 use crate::service::{Code, Status};
+use prost_reflect::{DescriptorPool, MethodDescriptor};
+use std::sync::LazyLock;
+
+pub(super) static DESCRIPTORS: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(quorate_api::DESCRIPTORS).expect("they are generated"));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rpc {
@@ -29,7 +34,9 @@ pub(super) enum Rpc {
     Defragment,
     Hash,
     HashKv,
+    Snapshot,
     MoveLeader,
+    Downgrade,
     Auth(AuthRpc),
     Lock,
     Unlock,
@@ -43,8 +50,6 @@ pub(super) enum Rpc {
     HealthCheck,
     HealthWatch,
     Reflection,
-    /// On the wire, not in this version.
-    Unserved,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,9 +124,9 @@ const METHODS: &[Row] = rows! {
         Defragment: Unary Defragment "/maintenance/defragment";
         Hash: Unary Hash "/maintenance/hash";
         HashKV: Unary HashKv "/maintenance/hashkv";
-        Snapshot: ServerStream Unserved "/maintenance/snapshot";
+        Snapshot: ServerStream Snapshot "/maintenance/snapshot";
         MoveLeader: Unary MoveLeader "/maintenance/transfer-leadership";
-        Downgrade: Unary Unserved "/maintenance/downgrade";
+        Downgrade: Unary Downgrade "/maintenance/downgrade";
     }
     "etcdserverpb.Auth" {
         AuthEnable: Unary Auth(AuthEnable) "/auth/enable";
@@ -171,7 +176,7 @@ const METHODS: &[Row] = rows! {
 
 pub(super) struct Method {
     path: &'static str,
-    gateway: &'static str,
+    pub(super) gateway: &'static str,
     pub(super) kind: Kind,
     pub(super) rpc: Rpc,
     pub(super) counters: MethodMetrics,
@@ -207,6 +212,12 @@ impl Methods {
         self.methods.iter().find(|method| method.path == path)
     }
 
+    pub(super) fn in_gateway(&self) -> impl Iterator<Item = &Method> {
+        self.methods
+            .iter()
+            .filter(|method| !method.gateway.is_empty())
+    }
+
     /// By what follows `/v3` in the gateway.
     pub(super) fn find_json(&self, path: &str) -> Option<&Method> {
         let path = match path {
@@ -221,17 +232,15 @@ impl Methods {
 }
 
 impl Method {
-    /// Of its service, and its own.
-    pub(super) fn names(&self) -> (&'static str, &'static str) {
-        split(self.path).expect("the table holds whole paths")
+    pub(super) fn descriptor(&self) -> Option<MethodDescriptor> {
+        let (service, name) = self.names();
+        let service = DESCRIPTORS.get_service_by_name(service)?;
+        service.methods().find(|method| method.name() == name)
     }
 
-    pub(super) fn check_served(&self) -> Result<(), Status> {
-        if self.rpc != Rpc::Unserved {
-            return Ok(());
-        }
-        let text = format!("quorate: {} is not served by this version", &self.path[1..]);
-        Err(Status::new(Code::Unimplemented, text))
+    /// Of its service, and its own.
+    fn names(&self) -> (&'static str, &'static str) {
+        split(self.path).expect("the table holds whole paths")
     }
 }
 

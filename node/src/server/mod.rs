@@ -29,6 +29,7 @@ mod http_routes;
 mod info;
 mod methods;
 mod monitor_port;
+mod openapi;
 mod origin;
 mod percent;
 mod probes;
@@ -39,6 +40,7 @@ mod reflection;
 mod reply;
 mod seats;
 mod secure;
+mod socket;
 mod sse;
 mod streams;
 #[cfg(test)]
@@ -49,17 +51,19 @@ mod watch_wire;
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
 use crate::tls::{self, Port};
 pub use admin::admin_server;
-use connection::{Connection, Open};
+use connection::{Connection, Open, Surface};
 pub use context::{Config, Context};
 use seats::{Seat, Seats};
 use secure::Accepted;
+use socket::{ClientSocket, SocketFile};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::net as unix;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -95,7 +99,7 @@ pub enum ServeError {
          holds it"
     )]
     Listen {
-        address: SocketAddr,
+        address: String,
         purpose: &'static str,
         source: io::Error,
     },
@@ -140,6 +144,7 @@ pub fn serve(
         .transpose();
     let admin_addr = admin_addr.map_err(ServeError::Thread)?;
 
+    let clients = client_ports(&config, clients)?;
     let threads = config.threads.max(1);
     let seats = Seats::new(config.connections_max, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
@@ -185,6 +190,31 @@ pub fn serve(
     })
 }
 
+/// All ports of clients, of which `main` are open already.
+fn client_ports(
+    config: &Config,
+    main: Vec<std::net::TcpListener>,
+) -> Result<Vec<ClientPort>, ServeError> {
+    let http = listen_all(&config.listen_http, "clients of plain HTTP")?;
+    let surface = if http.is_empty() {
+        Surface::All
+    } else {
+        Surface::Grpc
+    };
+    let mut ports = Vec::new();
+    ports.extend(main.into_iter().map(|it| (Either::Left(it), surface)));
+    ports.extend(http.into_iter().map(|it| (Either::Left(it), Surface::Http)));
+    for path in &config.listen_unix {
+        let unix = SocketFile::listen(path).map_err(|source| ServeError::Listen {
+            address: path.display().to_string(),
+            purpose: "clients",
+            source,
+        })?;
+        ports.push((Either::Right(unix), surface));
+    }
+    Ok(ports)
+}
+
 fn runtime() -> io::Result<Runtime> {
     Builder::new_current_thread()
         .enable_all()
@@ -205,7 +235,7 @@ fn listen_all(
 ) -> Result<Vec<std::net::TcpListener>, ServeError> {
     let listen = |&address: &SocketAddr| {
         listen(address).map_err(|source| ServeError::Listen {
-            address,
+            address: address.to_string(),
             purpose,
             source,
         })
@@ -233,14 +263,26 @@ fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 }
 
 struct Acceptor {
-    clients: Vec<std::net::TcpListener>,
+    clients: Vec<ClientPort>,
     admin: Option<std::net::TcpListener>,
     monitors: Vec<std::net::TcpListener>,
     workers: Vec<mpsc::Sender<Arrival>>,
     seats: Arc<Seats>,
 }
 
-type Arrival = (std::net::TcpStream, Seat);
+type ClientPort = (
+    Either<std::net::TcpListener, (unix::UnixListener, SocketFile)>,
+    Surface,
+);
+/// Of no runtime yet, so that any thread can take it.
+type Unregistered = Either<std::net::TcpStream, unix::UnixStream>;
+type Arrival = (Unregistered, Guest);
+
+/// A connection's place among the others, and what its port serves.
+struct Guest {
+    seat: Seat,
+    surface: Surface,
+}
 
 struct Worker {
     context: Arc<Context>,
@@ -285,13 +327,19 @@ impl Worker {
                 () = self.shutdown.cancelled() => None,
             };
             // Nobody: told to stop, or the acceptors have ended.
-            let Some((stream, seat)) = arrival else { break };
+            let Some((stream, guest)) = arrival else {
+                break;
+            };
+            let stream = match stream {
+                Either::Left(tcp) => TcpStream::from_std(tcp).map(Either::Left),
+                Either::Right(unix) => UnixStream::from_std(unix).map(Either::Right),
+            };
             // A connection that cannot be set up is as good as one that was cut.
-            if let Ok(stream) = TcpStream::from_std(stream) {
+            if let Ok(stream) = stream {
                 let context = Arc::clone(&self.context);
                 match self.context.tls.client.clone() {
-                    None => tasks.spawn(serve_client(context, Either::Left(stream), seat)),
-                    Some(port) => tasks.spawn(serve_secure(context, port, stream, seat)),
+                    None => tasks.spawn(serve_client(context, Either::Left(stream), guest)),
+                    Some(port) => tasks.spawn(serve_secure(context, port, stream, guest)),
                 };
             }
         }
@@ -304,12 +352,18 @@ impl Worker {
 
 async fn accept(
     context: Arc<Context>,
-    listener: std::net::TcpListener,
+    (listener, surface): ClientPort,
     seats: Arc<Seats>,
     workers: Vec<mpsc::Sender<Arrival>>,
     shutdown: CancellationToken,
 ) {
-    let listener = match TcpListener::from_std(listener) {
+    let (listener, _file) = match listener {
+        Either::Left(tcp) => (TcpListener::from_std(tcp).map(Either::Left), None),
+        Either::Right((unix, file)) => {
+            (UnixListener::from_std(unix).map(Either::Right), Some(file))
+        }
+    };
+    let listener = match listener {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "the client port cannot be served"),
     };
@@ -317,10 +371,10 @@ async fn accept(
     let mut complained = None;
     loop {
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+            accepted = accept_one(&listener) => accepted,
             () = shutdown.cancelled() => return,
         };
-        let stream = match accepted.and_then(|(stream, _)| prepared(stream)) {
+        let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
@@ -344,10 +398,21 @@ async fn accept(
         };
         let Some(worker) = turns.next() else { return };
         // Waiting here leaves further connections with the kernel.
-        if worker.send((stream, seat)).await.is_err() {
+        if worker
+            .send((stream, Guest { seat, surface }))
+            .await
+            .is_err()
+        {
             return;
         }
     }
+}
+
+async fn accept_one(listener: &Either<TcpListener, UnixListener>) -> io::Result<Unregistered> {
+    Ok(match listener {
+        Either::Left(tcp) => Either::Left(prepared(tcp.accept().await?.0)?),
+        Either::Right(unix) => Either::Right(unix.accept().await?.0.into_std()?),
+    })
 }
 
 /// A connection that is not held for ever by a client that has vanished or takes nothing.
@@ -359,22 +424,22 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     stream.into_std()
 }
 
-async fn serve_client(context: Arc<Context>, stream: Accepted, seat: Seat) {
+async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, guest: Guest) {
     let is_secure = matches!(stream, Either::Right(_));
-    let connection = Connection::new(context, secure::caller(&stream), is_secure);
-    connection::serve(connection, stream, seat).await;
+    let connection = Connection::new(context, secure::caller(&stream), is_secure, guest.surface);
+    connection::serve(connection, stream, guest.seat).await;
 }
 
-async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: TcpStream, seat: Seat) {
+async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSocket, guest: Guest) {
     let plaintext = context.settings.client_plaintext();
     let allowed = || *plaintext.borrow();
     let stream = tokio::select! {
         stream = secure::handshake(&port, &context.handshakes, stream, allowed) => stream,
-        () = seat.closing().cancelled() => None,
+        () = guest.seat.closing().cancelled() => None,
     };
     match stream {
-        Some(stream @ Either::Right(_)) => serve_client(context, stream, seat).await,
-        Some(stream @ Either::Left(_)) => serve_plaintext(context, stream, seat, plaintext).await,
+        Some(stream @ Either::Right(_)) => serve_client(context, stream, guest).await,
+        Some(stream @ Either::Left(_)) => serve_plaintext(context, stream, guest, plaintext).await,
         None => {}
     }
 }
@@ -383,12 +448,12 @@ async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: TcpStream,
 /// allowed. Then it has some seconds to finish what it has begun.
 async fn serve_plaintext(
     context: Arc<Context>,
-    stream: Accepted,
-    seat: Seat,
+    stream: Accepted<ClientSocket>,
+    guest: Guest,
     mut allowed: watch::Receiver<bool>,
 ) {
     let _open = Open::new(context.metrics.server.plaintext_connections.clone());
-    let closing = seat.closing().clone();
+    let closing = guest.seat.closing().clone();
     let forbidden = async {
         // An error: the settings are gone, and the server with them.
         let _ = allowed.wait_for(|allowed| !allowed).await;
@@ -396,7 +461,7 @@ async fn serve_plaintext(
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = serve_client(context, stream, seat) => {}
+        () = serve_client(context, stream, guest) => {}
         () = forbidden => {}
     }
 }

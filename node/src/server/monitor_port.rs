@@ -5,7 +5,7 @@
 //! this port has no TLS, and in exchange no way to a key: what it serves is named here.
 //! Must not know: gRPC, keys.
 
-use super::connection::{Connection, http1_with};
+use super::connection::{Connection, Surface, http1_with};
 use super::context::Context;
 use super::http_routes;
 use super::reply::{Payload, Problem};
@@ -50,7 +50,7 @@ pub(super) async fn serve(
                         identity: Identity::Anonymous,
                         address: Some(address.ip()),
                     };
-                    let connection = &Connection::new(context, caller, false);
+                    let connection = &Connection::new(context, caller, false, Surface::Http);
                     let answer = |head: request::Parts, body| async move {
                         answer(connection, &head, body).await
                     };

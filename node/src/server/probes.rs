@@ -110,7 +110,10 @@ pub(super) async fn health(
 ) -> Result<Response<Bytes>, Problem> {
     get(head, || Ok(()))?;
     let options = Options::parse(head)?;
-    let outcome = context.service.health(options.serializable).await;
+    let outcome = context
+        .service
+        .health(options.serializable, &options.exclude)
+        .await;
     let (status, health) = match &outcome {
         Ok(()) => (StatusCode::OK, "true"),
         Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "false"),

@@ -5,6 +5,7 @@
 //! costs a socket for some seconds; one that has begun to speak also holds one of a bounded number
 //! of handshakes. Must not know: what is served on the connection.
 
+use super::socket::Socket;
 use crate::kv::{Caller, Identity};
 use crate::tls::{Port, Side};
 use quorate_api::tls::reason::explain_io;
@@ -32,10 +33,10 @@ const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/pla
     Connection: close\r\nContent-Length: 58\r\n\r\n\
     This port speaks TLS only. Use https:// instead of http://";
 
-pub(super) type Accepted = Either<TcpStream, TlsStream<TcpStream>>;
+pub(super) type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
 
 /// Who has connected: the bearer of the certificate that was shown, if any.
-pub(super) fn caller(stream: &Accepted) -> Caller {
+pub(super) fn caller(stream: &Accepted<impl Socket>) -> Caller {
     let (socket, shown) = match stream {
         Either::Left(socket) => (socket, None),
         Either::Right(stream) => {
@@ -48,21 +49,20 @@ pub(super) fn caller(stream: &Accepted) -> Caller {
         identity: name.map_or(Identity::Anonymous, |name| {
             Identity::Certificate(name.into())
         }),
-        // `None`: it has left again.
-        address: socket.peer_addr().ok().map(|address| address.ip()),
+        address: socket.address().map(|address| address.ip()),
     }
 }
 
 /// Shakes hands with whoever has connected; `None` when that came to nothing, which has been
 /// counted and logged then. `plaintext` is asked when the caller begins without TLS: whether it may
 /// go on like that.
-pub(super) async fn handshake(
+pub(super) async fn handshake<S: Socket>(
     port: &Port,
     permits: &Semaphore,
-    stream: TcpStream,
+    stream: S,
     plaintext: impl Fn() -> bool,
-) -> Option<Accepted> {
-    let other = stream.peer_addr().ok()?;
+) -> Option<Accepted<S>> {
+    let other = stream.address();
     let shaking = shake(port, permits, stream, plaintext);
     let shaken = match timeout(HANDSHAKE_TIMEOUT, shaking).await {
         Ok(shaken) => shaken,
@@ -79,6 +79,7 @@ pub(super) async fn handshake(
             Some(stream)
         }
         Err(Some(failure)) => {
+            let other = other.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
             port.failed(Side::Accept, &other, &failure);
             None
         }
@@ -87,18 +88,15 @@ pub(super) async fn handshake(
 }
 
 /// `Err(None)`: the caller left without a word, as probes of a port do.
-async fn shake(
+async fn shake<S: Socket>(
     port: &Port,
     permits: &Semaphore,
-    mut stream: TcpStream,
+    mut stream: S,
     plaintext: impl Fn() -> bool,
-) -> Result<Accepted, Option<HandshakeFailure>> {
-    let mut first = [0];
-    if !matches!(stream.peek(&mut first).await, Ok(1)) {
-        return Err(None);
-    }
+) -> Result<Accepted<S>, Option<HandshakeFailure>> {
+    let first = stream.first_byte().await.ok_or(None)?;
     // No record of TLS begins like the method of a request.
-    let is_plain = first[0].is_ascii_uppercase();
+    let is_plain = first.is_ascii_uppercase();
     if is_plain && plaintext() {
         return Ok(Either::Left(stream));
     }
@@ -122,7 +120,7 @@ async fn shake(
 }
 
 /// Closing with bytes unread would reset the connection, and the caller might lose the alert.
-async fn close_gracefully(mut stream: TcpStream) {
+async fn close_gracefully(mut stream: impl Socket) {
     let _ = stream.shutdown().await;
     let mut rest = [0; 4096];
     let drained = async { while matches!(stream.read(&mut rest).await, Ok(1..)) {} };

@@ -13,6 +13,7 @@ use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use quorate_api::limits::ETCD_STORAGE_VERSION;
 use quorate_api::{etcdserverpb as pb, v3electionpb};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,9 @@ use std::time::Duration;
 const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
 /// Keep-alives of one stream that are under way at once. Their answers keep their order.
 const KEEP_ALIVES_MAX: usize = 256;
+
+/// Of a snapshot in one message, as in etcd.
+const BLOB_BYTES: usize = 32 << 10;
 
 /// One message each.
 pub(super) type Requests = BoxStream<'static, Result<Bytes, Status>>;
@@ -52,6 +56,7 @@ impl Streamed {
             Rpc::Watch => this.watch(requests)?,
             Rpc::LeaseKeepAlive => this.keep_alive(requests),
             Rpc::RangeStream => this.range(only(&mut requests).await?)?,
+            Rpc::Snapshot => this.snapshot(only(&mut requests).await?).await?,
             Rpc::Observe => this.observe(only(&mut requests).await?),
             _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
         };
@@ -117,6 +122,26 @@ impl Streamed {
             )))
         });
         Ok(answers.boxed())
+    }
+
+    async fn snapshot(self: Arc<Self>, _: pb::SnapshotRequest) -> Result<Answers, Status> {
+        let download = self.call().snapshot().await?;
+        let pieces = stream::try_unfold((self, download), |(this, download)| async {
+            let Some((mut piece, rest)) = download.next(&this.client).await? else {
+                return Ok::<_, Status>(None);
+            };
+            let behind_bytes = rest.remaining_bytes();
+            let frames = (0..piece.len().div_ceil(BLOB_BYTES)).map(move |_| {
+                encode(&pb::SnapshotResponse {
+                    header: None,
+                    blob: piece.split_to(piece.len().min(BLOB_BYTES)),
+                    remaining_bytes: behind_bytes + piece.len() as u64,
+                    version: ETCD_STORAGE_VERSION.to_owned(),
+                })
+            });
+            Ok(Some((stream::iter(frames), (this, rest))))
+        });
+        Ok(pieces.try_flatten().boxed())
     }
 
     fn observe(self: Arc<Self>, request: v3electionpb::LeaderRequest) -> Answers {

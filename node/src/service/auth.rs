@@ -46,10 +46,13 @@ impl Client {
         client
     }
 
-    /// A token is a secret, a dot, and the index of the entry that has made it known.
+    /// A simple token is a secret, a dot, and the index of the entry that has made it known.
     async fn resolve(&self, token: &[u8]) -> Option<Credentials> {
-        let (secret, index) = std::str::from_utf8(token).ok()?.split_once('.')?;
-        let service = &self.service;
+        let (service, token) = (&self.service, std::str::from_utf8(token).ok()?);
+        if let Some(jwt) = &service.config.jwt {
+            return jwt.verify(token, service.unix_ms());
+        }
+        let (secret, index) = token.split_once('.')?;
         if index.parse::<u64>().ok()? > service.member().applied {
             service.handle.read_barrier().await.ok()?;
         }
@@ -83,6 +86,9 @@ impl Call<'_> {
         if !auth.status.enabled {
             return Err(errors::AUTH_NOT_ENABLED);
         }
+        if !self.client.service.config.takes_passwords {
+            return Err(errors::AUTHENTICATION_FAILED);
+        }
         let known = auth.user(user).or(Err(errors::AUTHENTICATION_FAILED))?;
         let Some(hash) = known.hash.clone() else {
             let text = "auth: authentication failed, password was given for no password user";
@@ -94,14 +100,25 @@ impl Call<'_> {
             return Err(errors::AUTHENTICATION_FAILED);
         }
         let service = &self.client.service;
+        // If the password has been changed meanwhile, the token is void from the start.
+        let credentials = Credentials {
+            user: user.into(),
+            revision: Some(auth.status.revision),
+        };
+        if let Some(jwt) = service.config.jwt.clone() {
+            let unix_ms = service.unix_ms();
+            let token = self
+                .client
+                .hashing(move || jwt.issue(&credentials, unix_ms))
+                .await?;
+            let text = "auth: token signing attempted with verify-only key";
+            let token = token.ok_or_else(|| Status::new(Code::Unknown, text))?;
+            return Ok((service.reader()?.revision(), token));
+        }
         let secret = service.random::<TOKEN_LETTERS>(|random| b'a' + (random % 26) as u8);
         let login = Login {
             token: Sha256::digest(secret).into(),
-            // If the password has been changed meanwhile, the token is void from the start.
-            credentials: Credentials {
-                user: user.into(),
-                revision: Some(auth.status.revision),
-            },
+            credentials,
             ttl_ms: service.config.token_ttl_ms,
         };
         match propose(self.client, Op::Login(login)).await? {

@@ -5,10 +5,11 @@ use super::errors::{self, Status};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
 use super::watchers::hub::Hub;
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, Tokens};
 use crate::env::locks::Mutex;
 use crate::env::threads::offload;
 use crate::env::{Clock, Rng, within};
+use crate::jwt::Jwt;
 use crate::kv::auth::Credentials;
 use crate::kv::{Caller, Identity, Reader};
 use crate::member::{Handle, MemberStatus, Phase, RequestError};
@@ -28,6 +29,9 @@ pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
 /// client has them all and each that waits has its turn soon.
 const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 
+/// Snapshots that clients fetch at once: each keeps compaction from freeing its segments.
+const SNAPSHOTS_MAX: usize = 4;
+
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Which life of the cluster this node is told to take part in; 0: that of its directory.
@@ -46,6 +50,10 @@ pub struct Config {
     pub bcrypt_cost: u32,
     pub token_ttl_ms: u64,
     pub watch_progress_ms: u64,
+    pub quota_alarm: bool,
+    /// With these keys, tokens are signed instead of being remembered.
+    pub jwt: Option<Arc<Jwt>>,
+    pub takes_passwords: bool,
 }
 
 impl Config {
@@ -62,6 +70,9 @@ impl Config {
             bcrypt_cost: node.bcrypt_cost,
             token_ttl_ms: node.token_ttl_ms,
             watch_progress_ms: node.watch_progress_ms,
+            quota_alarm: node.quota_alarm,
+            jwt: None,
+            takes_passwords: node.tokens != Tokens::Off,
         }
     }
 }
@@ -77,6 +88,7 @@ pub struct Service {
     pub(super) rng: Mutex<Box<dyn Rng>>,
     /// Passwords that are hashed at once: anybody may ask for that.
     pub(super) hashing: Arc<Semaphore>,
+    pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) timers: Timers,
     /// What the smallest write would have added that was refused for want of room, and would be
@@ -100,6 +112,7 @@ impl Service {
             admission: Admission::new(&config, &clock),
             rng: Mutex::new(rng),
             hashing: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
+            snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             hub: Mutex::default(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS

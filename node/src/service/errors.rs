@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 /// The kind of a refusal, numbered as in gRPC and in etcd's JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// The names are Google's, which defines them.
+#[allow(missing_docs, reason = "gRPC defines them")]
 pub enum Code {
     Ok = 0,
     Cancelled = 1,
@@ -54,13 +54,15 @@ impl Code {
     ];
 
     /// The kind with this number; one that does not exist is `Unknown`.
-    pub fn from_number(number: usize) -> Self {
+    pub(crate) fn from_number(number: usize) -> Self {
         Self::ALL.get(number).copied().unwrap_or(Self::Unknown)
     }
 }
 
+/// Why a call has failed. A write that ends with [`Code::Unavailable`] may have happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
+    /// The kind of failure.
     pub code: Code,
     /// What clients compare.
     pub message: Cow<'static, str>,
@@ -74,6 +76,7 @@ impl Status {
         }
     }
 
+    /// A failure with a text of its own.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -158,6 +161,9 @@ table! {
     PERMISSION_NOT_GRANTED = FailedPrecondition "etcdserver: permission is not granted to the role", "None has exactly this interval.";
     AUTH_NOT_ENABLED = FailedPrecondition "etcdserver: authentication is not enabled", "A login while auth is off.";
     PERMISSION_DENIED = PermissionDenied "etcdserver: permission denied", "The user lacks a right.";
+    CORRUPT = DataLoss "etcdserver: corrupt cluster", "The alarm CORRUPT is raised.";
+    DOWNGRADE_FORMAT = InvalidArgument "etcdserver: wrong downgrade target version format", "Neither `x.y` nor `x.y.z`.";
+    DOWNGRADE_TARGET = InvalidArgument "etcdserver: invalid downgrade target version", "Not the minor version before.";
     INVALID_TOKEN = Unauthenticated "etcdserver: invalid auth token", "Unknown, expired or void.";
 }
 
@@ -183,6 +189,7 @@ impl From<kv::Error> for Status {
             kv::Error::LeaseExists => LEASE_EXISTS,
             kv::Error::Auth(error) => (*error).into(),
             kv::Error::NoSpace => NO_SPACE,
+            kv::Error::Corrupt => CORRUPT,
             kv::Error::MemberIdExists => MEMBER_EXISTS,
             kv::Error::PeerUrlExists => PEER_URL_EXISTS,
             // etcd has one answer to both.

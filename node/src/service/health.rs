@@ -4,9 +4,11 @@
 
 use super::call::Service;
 use crate::env::within;
+use crate::kv::AlarmKind;
 use crate::member::{Phase, RequestError, Role};
 use std::time::Duration;
 
+const READY_INTERVAL: Duration = Duration::from_millis(25);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,21 @@ impl Service {
         self.handle.status().phase == Phase::Joined && self.handle.reader().is_some()
     }
 
+    /// Waits until this member serves, knows a leader and has published its name.
+    pub async fn ready(&self) {
+        loop {
+            let own = self.member();
+            let is_published = own
+                .members
+                .iter()
+                .any(|it| it.id == own.member_id && it.has_started());
+            if self.is_serving() && own.leader != 0 && is_published {
+                return;
+            }
+            self.clock.timer(READY_INTERVAL).await;
+        }
+    }
+
     /// Does one check of a probe, and counts it.
     pub async fn check(&self, probe: Probe, check: Check) -> Result<(), String> {
         let outcome = match check {
@@ -102,9 +119,17 @@ impl Service {
     }
 
     /// etcd's older answer to the same question; a `serializable` one does without a quorum.
-    pub async fn health(&self, serializable: bool) -> Result<(), String> {
+    pub async fn health(
+        &self,
+        serializable: bool,
+        excluded_alarms: &[String],
+    ) -> Result<(), String> {
         let member = self.handle.status();
-        let outcome = if serializable || member.role == Role::Learner {
+        let mut alarms = self.alarms().into_iter().map(|alarm| alarm.kind.name());
+        let alarm = alarms.find(|name| !excluded_alarms.iter().any(|it| it == name));
+        let outcome = if let Some(name) = alarm {
+            Err(format!("ALARM {name}"))
+        } else if serializable || member.role == Role::Learner {
             self.has_state().map_err(range_error)
         } else if member.leader == 0 {
             Err("RAFT NO LEADER".to_owned())
@@ -127,11 +152,14 @@ impl Service {
     }
 
     /// Whether this member knows of no damage to what it stores: to its log, found when it was
-    /// opened, or to its history, found by whatever has read it since. etcd looks at the alarm
-    /// `CORRUPT`, which somebody has to raise; here a member that knows takes itself out.
+    /// opened, or to its history, found by whatever has read it since. Unlike in etcd, nobody has
+    /// to raise the alarm `CORRUPT` for that.
     fn is_intact(&self) -> Result<(), String> {
         if self.handle.status().phase == Phase::Repairing {
             return Err(RequestError::Repairing.to_string());
+        }
+        if self.alarms().iter().any(|it| it.kind == AlarmKind::Corrupt) {
+            return Err("alarm activated: CORRUPT".to_owned());
         }
         match self.handle.reader().and_then(|reader| reader.damage()) {
             Some(damage) => Err(damage),

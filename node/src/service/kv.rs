@@ -9,8 +9,9 @@ use super::errors::{self, Code, Status};
 use super::maintenance::Shortage;
 use super::permissions::Asked;
 use crate::kv::{
-    Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult, RangeRequest,
-    RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight, quota, validate,
+    Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
+    RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
+    quota, validate,
 };
 use crate::member::MemberStatus;
 use crate::metrics::RequestTimer;
@@ -129,7 +130,7 @@ async fn range<T: Send + 'static>(
 async fn write_put(client: &Client, put: Put) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
     service.metrics.server.put_ops.inc();
-    service.check_quota(quota::put_cost(&put))?;
+    service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     let _room = if put.prev_kv {
         room_for_write(client, &put).await?
@@ -162,7 +163,7 @@ async fn write_delete(
 
 async fn write_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
-    service.check_quota(quota::txn_cost(&txn))?;
+    service.check_quota(quota::txn_cost(&txn)).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
     if let Some(reader) = service.handle.reader() {
         reader.check_scans(&txn)?;
@@ -264,9 +265,24 @@ pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Respon
 impl Service {
     /// Refuses what would take the history to its quota, or what adds to a disk that is nearly
     /// full.
-    pub(super) fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
-        if self.shortage_for(cost_bytes).is_none() {
+    pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
+        let Some(shortage) = self.shortage_for(cost_bytes) else {
             return Ok(());
+        };
+        let alarm = Alarm {
+            kind: AlarmKind::NoSpace,
+            member: self.member().member_id,
+        };
+        if self.config.quota_alarm
+            && matches!(shortage, Shortage::Quota { .. })
+            && !self.alarms().contains(&alarm)
+        {
+            // Should this fail, the next refusal raises it.
+            let _ = Box::pin(self.handle.propose(Op::Alarm {
+                alarm,
+                raised: true,
+            }))
+            .await;
         }
         self.refused_bytes.fetch_min(cost_bytes, Ordering::Relaxed);
         Err(errors::NO_SPACE)

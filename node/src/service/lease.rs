@@ -27,7 +27,7 @@ impl Call<'_> {
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
         let _room = self.enter(Asked::Grant).await?;
         let service = &self.client.service;
-        service.check_quota(quota::LEASE_BYTES)?;
+        service.check_quota(quota::LEASE_BYTES).await?;
         if ttl > TTL_MAX {
             return Err(errors::LEASE_TTL_TOO_LARGE);
         }

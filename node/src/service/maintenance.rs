@@ -1,11 +1,12 @@
-//! etcd's Maintenance service, as far as this version has it.
+//! etcd's Maintenance service, but for snapshots.
 
 use super::call::{Call, Service};
-use super::errors::{Code, Status};
+use super::errors::{self, Code, Status};
+use super::kv::propose;
 use super::permissions::Asked;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use crate::env::Space;
-use crate::kv::{HashKv, Revision};
+use crate::kv::{Alarm, HashKv, Op, Response, Revision};
 use crate::member::{MemberStatus, Phase};
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ pub struct Standing {
     pub quota_bytes: Option<u64>,
     pub disk: Space,
     pub shortage: Option<Shortage>,
+    pub alarms: Vec<Alarm>,
     pub inflight_requests: usize,
 }
 
@@ -47,13 +49,16 @@ impl Standing {
     pub fn errors(&self) -> Vec<String> {
         let mut errors = Vec::new();
         if self.member.leader == 0 {
-            errors.push(super::errors::NO_LEADER.message.into_owned());
+            errors.push(errors::NO_LEADER.message.into_owned());
         }
         let phase = self.member.phase;
         if phase != Phase::Joined {
             errors.push(format!("quorate: this node is {}", phase.as_str()));
         } else if self.stored.is_none() {
-            errors.push(super::errors::STATE_NOT_OPEN.message.into_owned());
+            errors.push(errors::STATE_NOT_OPEN.message.into_owned());
+        }
+        for Alarm { kind, member } in &self.alarms {
+            errors.push(format!("memberID:{member} alarm:{}", kind.name()));
         }
         errors.extend(self.shortage.map(|shortage| shortage.to_string()));
         errors
@@ -66,6 +71,14 @@ impl Standing {
 }
 
 impl Service {
+    /// As far as this member knows.
+    pub(super) fn alarms(&self) -> Vec<Alarm> {
+        self.handle
+            .reader()
+            .map(|it| it.alarms())
+            .unwrap_or_default()
+    }
+
     /// Where this member stands. Asks nobody else.
     pub fn standing(&self) -> Standing {
         let reader = self.handle.reader();
@@ -84,6 +97,7 @@ impl Service {
             quota_bytes: self.settings.quota_backend_bytes(),
             disk: self.handle.volume().space(),
             shortage: self.shortage(),
+            alarms: self.alarms(),
             inflight_requests: self.admission.inflight().0,
         }
     }
@@ -96,25 +110,43 @@ impl Call<'_> {
         Ok(self.client.service.standing())
     }
 
-    /// Waits until this member knows of every alarm raised so far, and returns the store's
-    /// revision. There are no alarms in this version, so nothing can be disarmed either.
-    pub async fn alarm(self, changes: bool, raise: bool) -> Result<Revision, Status> {
-        let _room = self
-            .enter(if changes {
-                Asked::Maintenance
-            } else {
-                Asked::Alarms
-            })
-            .await?;
-        if raise {
-            return Err(Status::new(
-                Code::Unimplemented,
-                "quorate: alarms cannot be raised by hand in this version",
-            ));
-        }
-        let service = &self.client.service;
-        service.handle.read_barrier().await?;
-        Ok(service.reader()?.revision())
+    /// Every alarm that was raised before this call.
+    pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
+        let _room = self.enter(Asked::Alarms).await?;
+        let reader = self.client.fresh_reader(Asked::Alarms).await?;
+        Ok((reader.revision(), reader.alarms()))
+    }
+
+    /// Raises or disarms an alarm. Returns it, unless there was nothing to disarm.
+    pub async fn set_alarm(
+        self,
+        alarm: Option<Alarm>,
+        raised: bool,
+    ) -> Result<(Revision, Vec<Alarm>), Status> {
+        let _room = self.enter(Asked::Maintenance).await?;
+        let op = alarm.map_or(Op::Noop, |alarm| Op::Alarm { alarm, raised });
+        let (revision, response) = propose(self.client, op).await?;
+        let is_affected = raised || response == Response::Alarm { was_raised: true };
+        Ok((revision, Vec::from_iter(alarm.filter(|_| is_affected))))
+    }
+
+    /// Refuses every `target`: no release of etcd reads our files. `None` cancels, which always
+    /// succeeds.
+    pub async fn downgrade(self, target: Option<&str>) -> Result<Revision, Status> {
+        let _room = self.enter(Asked::Maintenance).await?;
+        let reader = self.client.fresh_reader(Asked::Maintenance).await?;
+        let Some(target) = target else {
+            return Ok(reader.revision());
+        };
+        let numbers: Result<Vec<u64>, _> = target.split('.').map(str::parse).collect();
+        Err(match numbers.as_deref() {
+            Ok([3, 6] | [3, 6, _]) => Status::new(
+                Code::FailedPrecondition,
+                "quorate: etcd 3.6 cannot read this data; copy the keys with `quorate migrate`",
+            ),
+            Ok([_, _] | [_, _, _]) => errors::DOWNGRADE_TARGET,
+            _ => errors::DOWNGRADE_FORMAT,
+        })
     }
 
     /// Answers at once: space is reclaimed in the background, all the time.

@@ -27,6 +27,7 @@ mod metrics;
 mod overload;
 mod permissions;
 mod range_stream;
+mod snapshot;
 mod timers;
 mod watch;
 mod watchers;

@@ -40,7 +40,7 @@ pub(super) enum Asked<'a> {
     MemberChange,
     Status,
     Alarms,
-    /// Changing alarms, defragmenting, hashing, moving the leader.
+    /// Changing alarms, defragmenting, hashing, snapshots, downgrades, moving the leader.
     Maintenance,
     Authenticate,
     /// Needs no token, but one that is sent must be good.

@@ -352,9 +352,9 @@ pub const ROWS: &[Row] = &[
         test(REFUSED, "h27_cluster_with_an_invalid_spec_can_be_deleted", "InvalidIsForever"),
     ]),
     row(28, "The alarm of a removed member remains",
-        "no member raises alarms in this version: there are none to remain",
+        "applying a removal disarms the alarms of that member",
         &[Fault::Rest], &[
-        elsewhere("node/src/server/tests/grpc.rs", "maintenance_answers_what_etcdctl_asks"),
+        elsewhere("node/tests/maintenance.rs", "h28_an_alarm_goes_with_its_member"),
     ]),
     row(29, "The claim of a removed member is used again as it is",
         "it is deleted, or its directory is displaced by name",

@@ -141,18 +141,20 @@ impl Core {
 
     /// Proposes what remains of the leases that are due. Straight to the log: unlike a client's
     /// proposal, this must not be repeated in another term.
-    fn checkpoint_leases(&mut self) -> Option<()> {
+    fn checkpoint_leases(&mut self) {
         if self.awaits_checkpoint() {
-            return None;
+            return;
         }
         let (now_ms, reader) = (self.now_ms, self.store.reader());
-        let timers = self.own_timers(self.raft.term())?;
+        let Some(timers) = self.own_timers(self.raft.term()) else {
+            return;
+        };
         let (mut due, mut work) = (Vec::new(), 0);
         while work < CHECKPOINT_WORK_MAX
             && let Some((id, remaining_ms)) = timers.pop_due(now_ms)
         {
             work += 1 + if remaining_ms == 0 {
-                reader.lease_keys(id).len()
+                reader.count_lease_keys(id, CHECKPOINT_WORK_MAX)
             } else {
                 0
             };
@@ -160,7 +162,7 @@ impl Core {
         }
         self.leases.has_backlog = false;
         if due.is_empty() {
-            return None;
+            return;
         }
         let (seen, remaining) = (self.applied().index, due.clone());
         let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
@@ -174,11 +176,9 @@ impl Core {
         {
             (self.leases.proposed, self.leases.has_backlog) = (entry, work >= CHECKPOINT_WORK_MAX);
             self.counts.leases_expired += due.iter().filter(|(_, ms)| *ms == 0).count() as u64;
-        } else {
+        } else if let Some(timers) = &mut self.leases.timers {
             mark!("lease: a checkpoint cannot be proposed");
-            let timers = self.leases.timers.as_mut()?;
             due.into_iter().for_each(|(id, _)| timers.put_back(id));
         }
-        Some(())
     }
 }

@@ -11,6 +11,7 @@ pub mod error;
 pub mod genesis;
 mod join;
 mod recover;
+pub mod restore;
 pub mod running;
 mod start;
 
@@ -95,6 +96,9 @@ pub enum Idle {
 
 impl Lifecycle {
     pub fn run(&mut self) -> Result<(), LifeError> {
+        if self.config.force_new_cluster {
+            self.force_new_cluster()?;
+        }
         loop {
             let status = idle_status(&self.dir, self.config.epoch);
             self.shared.status.store(Arc::new(status));

@@ -35,6 +35,27 @@ impl Lifecycle {
         self.wait(&RequestError::Fenced { epoch, told })
     }
 
+    /// etcd's `--force-new-cluster`: begins the next epoch without waiting for `Recover`.
+    pub(super) fn force_new_cluster(&mut self) -> Result<(), LifeError> {
+        let refused = |why| LifeError::Failed(format!("--force-new-cluster: {why}"));
+        let Some(identity) = self.dir.identity().filter(|it| !it.removed && !it.stale) else {
+            return Err(refused(
+                "this directory holds no member that could go on; check --data-dir".to_owned(),
+            ));
+        };
+        let (cluster_uuid, epoch) = (
+            identity.cluster_uuid,
+            self.config.epoch.max(identity.epoch + 1),
+        );
+        self.config.epoch = epoch;
+        self.check_recovery(Recover {
+            cluster_uuid,
+            epoch,
+        })
+        .map_err(|error| refused(error.to_string()))?;
+        Ok(self.dir.begin_recovery(epoch)?)
+    }
+
     /// Whether this directory can begin the epoch alone; its log is open afterwards. Nothing else
     /// is changed.
     pub(super) fn check_recovery(&mut self, recover: Recover) -> Result<(), AdminError> {

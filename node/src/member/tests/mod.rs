@@ -647,6 +647,21 @@ fn etcds_rules_refuse_to_remove_a_voter_while_connections_are_young() {
 }
 
 #[test]
+fn c11_the_leader_of_two_or_four_is_removed_by_its_successor() {
+    for voters in [2, 4] {
+        let cluster = TestCluster::of_static(voters);
+        let leader = cluster.await_leader();
+        let (id, other) = (cluster.id(leader), (leader + 1) % voters);
+        cluster.wait_for("the removal", || {
+            let _refused_while_young =
+                cluster.block_on(cluster.handle(other).member_remove(id, None));
+            cluster.handle(other).status().members.len() < voters
+        });
+        cluster.put(other, "after", "x");
+    }
+}
+
+#[test]
 fn a_member_added_with_etcds_rules_starts_as_existing_and_finds_its_identity() {
     let mut cluster = TestCluster::with_late_joiner(3);
     let leader = cluster.await_leader();

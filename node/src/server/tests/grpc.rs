@@ -239,17 +239,6 @@ async fn refusals_have_etcds_code_and_text() {
         let status = status.expect(text);
         assert_eq!((status.code(), status.message()), (code, text));
     }
-    let mut maintenance = client::maintenance(channel(served.address()).await);
-    let status = maintenance
-        .snapshot(pb::SnapshotRequest {})
-        .await
-        .err()
-        .unwrap();
-    assert_eq!(status.code(), Code::Unimplemented);
-    assert_eq!(
-        status.message(),
-        "quorate: etcdserverpb.Maintenance/Snapshot is not served by this version"
-    );
 }
 
 /// 20 kB that would keep every other write waiting for a minute, with enough keys.

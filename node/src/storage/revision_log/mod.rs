@@ -16,6 +16,7 @@
 //! | `choose`, `rewrite`, `compact` | rewriting segments without what nobody needs |
 //! | `scrub` | reading sealed segments again, in search of damage |
 //! | `snapshot`, `receive` | the log as chunks: sent, and received |
+//! | `archive` | a snapshot as one file |
 //! | `peek` | one row of a log that is not open |
 //!
 //! May assume: one process per directory (the data directory is locked), a disk whose sync keeps
@@ -23,6 +24,7 @@
 //! Caveat: a single disk block that takes both the end of the last synced batch and, in another
 //! file, the watermark reads as torn; the WAL still covers that batch.
 
+mod archive;
 mod choose;
 mod compact;
 mod flush;
@@ -47,6 +49,7 @@ mod watermark;
 #[cfg(test)]
 mod tests;
 
+pub use archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, Archive, unpack_archive};
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
@@ -230,7 +233,6 @@ impl RevisionLog {
         });
     }
 
-    /// The last mark, durable or not.
     pub fn read(&self, location: Location) -> Result<Stored, Error> {
         self.reader().pin().read(location)
     }
@@ -275,6 +277,24 @@ impl RevisionLog {
     /// Any is final: the process must stop (W6).
     pub fn flush_step(&self) -> Result<Flushed, Error> {
         flush::step(&self.shared)
+    }
+
+    /// Makes every batch durable, in the caller's thread. For a log with no WAL behind it.
+    pub fn flush_all(&self) -> Result<(), Error> {
+        self.allow_durable(self.mark.applied.index);
+        loop {
+            match self.flush_step()? {
+                Flushed::Worked => {}
+                Flushed::Idle => return Ok(()),
+                Flushed::NoRoom => {
+                    let path = self.shared.disk.display(&self.shared.dir);
+                    return Err(Error::NoSpace {
+                        path,
+                        bytes: self.tail_bytes(),
+                    });
+                }
+            }
+        }
     }
 
     /// The text of the error that ended the log, in whatever thread: nothing becomes durable any

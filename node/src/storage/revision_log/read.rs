@@ -10,6 +10,7 @@ use super::frame;
 use super::record::{Location, Stored};
 use super::segment::Segment;
 use super::shared::Shared;
+use super::snapshot::Snapshotter;
 use crate::env::locks::RwLock;
 use crate::env::{File, OpenMode, read_full};
 use crate::storage::error::Error;
@@ -49,6 +50,10 @@ impl LogReader {
 
     pub fn sizes(&self) -> Sizes {
         self.shared.sizes()
+    }
+
+    pub fn snapshotter(&self) -> Snapshotter {
+        Snapshotter::new(Arc::clone(&self.shared))
     }
 
     /// The first damage that was found since the log was opened.

@@ -199,6 +199,12 @@ impl Snapshotter {
         self.shared.progress.lock().synced
     }
 
+    /// The last mark, durable or not.
+    pub fn newest_mark(&self) -> AppliedMark {
+        let progress = self.shared.progress.lock();
+        progress.marks.back().map_or(progress.synced, |it| it.said)
+    }
+
     /// Takes a snapshot at the last durable mark; `meta` computes what goes along with it from
     /// that mark. Copies at most one segment; the log goes on meanwhile.
     pub fn take(&self, meta: impl FnOnce(&AppliedMark) -> Vec<u8>) -> Result<Snapshot, Error> {
@@ -395,6 +401,12 @@ impl Snapshot {
     /// How many chunks it has, numbered from 0.
     pub fn chunk_count(&self) -> u32 {
         self.inner.contents.chunk_count()
+    }
+
+    /// Bytes of all chunks, when none is compressed.
+    pub(super) fn wire_bytes(&self) -> u64 {
+        let files = self.inner.contents.files.iter();
+        files.map(|file| file.len).sum::<u64>() + u64::from(self.chunk_count())
     }
 
     /// A chunk as it goes over the wire, compressed when asked and worth it. Any chunk may be

@@ -1,0 +1,42 @@
+//! `--auth-token`. No key file is opened here.
+
+use super::UsageError;
+use super::compaction::duration_ms;
+use crate::config::{JwtSettings, Tokens};
+use crate::jwt::Method;
+
+const JWT_TTL_MS: u64 = 300_000;
+
+pub(super) fn tokens(text: &str) -> Result<Tokens, UsageError> {
+    let refused = |why| UsageError::invalid(format!("--auth-token: {why}"));
+    let options = match text {
+        "" => return Ok(Tokens::Off),
+        "simple" => return Ok(Tokens::Simple),
+        _ => text.strip_prefix("jwt,").ok_or_else(|| {
+            refused(format!(
+                "{text:?} is neither simple nor jwt,sign-method=ES256,priv-key=FILE"
+            ))
+        })?,
+    };
+    let mut jwt = JwtSettings {
+        method: String::new(),
+        private_key: None,
+        public_key: None,
+        ttl_ms: JWT_TTL_MS,
+    };
+    for option in options.split(',') {
+        match option.split_once('=') {
+            Some(("sign-method", name)) => jwt.method = name.to_owned(),
+            Some(("priv-key", path)) => jwt.private_key = Some(path.into()),
+            Some(("pub-key", path)) => jwt.public_key = Some(path.into()),
+            Some(("ttl", time)) => jwt.ttl_ms = duration_ms("auth-token ttl", time)?,
+            _ => {
+                return Err(refused(format!(
+                    "{option:?} is none of sign-method=, priv-key=, pub-key=, ttl="
+                )));
+            }
+        }
+    }
+    Method::named(&jwt.method).map_err(refused)?;
+    Ok(Tokens::Jwt(jwt))
+}

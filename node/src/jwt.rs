@@ -1,0 +1,313 @@
+//! JSON web tokens as etcd makes them: the claims `username`, `revision` and `exp`, signed by the
+//! one method that the member was told. What a token says about its method decides nothing.
+//!
+//! Must not know: users, passwords, the clock.
+
+use crate::config::JwtSettings;
+use crate::kv::auth::Credentials;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use ring::hmac;
+use ring::rand::SystemRandom;
+use ring::signature::{self as sig, KeyPair, UnparsedPublicKey, VerificationAlgorithm};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
+use serde_json::{Value, json};
+use std::io::Read;
+use std::path::Path;
+use x509_parser::der_parser::parse_der;
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
+
+const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Clone, Copy)]
+pub enum Method {
+    Hmac(hmac::Algorithm),
+    Rsa(&'static dyn sig::RsaEncoding, &'static sig::RsaParameters),
+    Ecdsa(
+        &'static sig::EcdsaSigningAlgorithm,
+        &'static sig::EcdsaVerificationAlgorithm,
+    ),
+    Ed25519,
+}
+
+impl Method {
+    pub fn named(name: &str) -> Result<Self, String> {
+        Ok(match name {
+            "HS256" => Self::Hmac(hmac::HMAC_SHA256),
+            "HS384" => Self::Hmac(hmac::HMAC_SHA384),
+            "HS512" => Self::Hmac(hmac::HMAC_SHA512),
+            "RS256" => Self::Rsa(&sig::RSA_PKCS1_SHA256, &sig::RSA_PKCS1_2048_8192_SHA256),
+            "RS384" => Self::Rsa(&sig::RSA_PKCS1_SHA384, &sig::RSA_PKCS1_2048_8192_SHA384),
+            "RS512" => Self::Rsa(&sig::RSA_PKCS1_SHA512, &sig::RSA_PKCS1_2048_8192_SHA512),
+            "PS256" => Self::Rsa(&sig::RSA_PSS_SHA256, &sig::RSA_PSS_2048_8192_SHA256),
+            "PS384" => Self::Rsa(&sig::RSA_PSS_SHA384, &sig::RSA_PSS_2048_8192_SHA384),
+            "PS512" => Self::Rsa(&sig::RSA_PSS_SHA512, &sig::RSA_PSS_2048_8192_SHA512),
+            "ES256" => Self::Ecdsa(
+                &sig::ECDSA_P256_SHA256_FIXED_SIGNING,
+                &sig::ECDSA_P256_SHA256_FIXED,
+            ),
+            "ES384" => Self::Ecdsa(
+                &sig::ECDSA_P384_SHA384_FIXED_SIGNING,
+                &sig::ECDSA_P384_SHA384_FIXED,
+            ),
+            "EdDSA" => Self::Ed25519,
+            _ => {
+                return Err(format!(
+                    "sign-method={name} is not served; choose EdDSA, ES256, ES384, or HS, RS or PS \
+                     with 256, 384 or 512"
+                ));
+            }
+        })
+    }
+}
+
+#[derive(Debug)]
+enum Signer {
+    Hmac(hmac::Key),
+    Rsa(sig::RsaKeyPair, &'static dyn sig::RsaEncoding),
+    Ecdsa(sig::EcdsaKeyPair),
+    Ed25519(sig::Ed25519KeyPair),
+}
+
+impl Signer {
+    fn parse(method: Method, file: &[u8]) -> Option<Self> {
+        let random = &SystemRandom::new();
+        Some(match (method, PrivateKeyDer::from_pem_slice(file)) {
+            (Method::Hmac(hash), _) if !file.is_empty() => Self::Hmac(hmac::Key::new(hash, file)),
+            (Method::Rsa(padding, _), Ok(key)) => {
+                let pair = sig::RsaKeyPair::from_pkcs8(key.secret_der());
+                Self::Rsa(
+                    pair.or_else(|_| sig::RsaKeyPair::from_der(key.secret_der()))
+                        .ok()?,
+                    padding,
+                )
+            }
+            (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
+                // RFC 5915: the secret is the second field, and the public point ends the last.
+                let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
+                let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
+                let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
+                Self::Ecdsa(
+                    sig::EcdsaKeyPair::from_private_key_and_public_key(
+                        curve, secret, point, random,
+                    )
+                    .ok()?,
+                )
+            }
+            (Method::Ecdsa(curve, _), Ok(key)) => {
+                Self::Ecdsa(sig::EcdsaKeyPair::from_pkcs8(curve, key.secret_der(), random).ok()?)
+            }
+            (Method::Ed25519, Ok(key)) => Self::Ed25519(
+                sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_der()).ok()?,
+            ),
+            _ => return None,
+        })
+    }
+
+    fn public_key(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Hmac(_) => None,
+            Self::Rsa(pair, _) => Some(pair.public_key().as_ref().to_vec()),
+            Self::Ecdsa(pair) => Some(pair.public_key().as_ref().to_vec()),
+            Self::Ed25519(pair) => Some(pair.public_key().as_ref().to_vec()),
+        }
+    }
+
+    fn sign(&self, message: &[u8]) -> Option<String> {
+        let random = &SystemRandom::new();
+        Some(match self {
+            Self::Hmac(key) => BASE64.encode(hmac::sign(key, message)),
+            Self::Ecdsa(pair) => BASE64.encode(pair.sign(random, message).ok()?),
+            Self::Ed25519(pair) => BASE64.encode(pair.sign(message)),
+            Self::Rsa(pair, padding) => {
+                let mut signature = vec![0; pair.public().modulus_len()];
+                pair.sign(*padding, random, message, &mut signature).ok()?;
+                BASE64.encode(signature)
+            }
+        })
+    }
+}
+
+#[derive(Debug)]
+pub struct Jwt {
+    settings: JwtSettings,
+    /// `None`: somebody else issues the tokens.
+    signer: Option<Signer>,
+    /// `None` for a shared secret.
+    verifier: Option<UnparsedPublicKey<Vec<u8>>>,
+}
+
+impl Jwt {
+    /// Reads the key files.
+    pub fn open(settings: &JwtSettings) -> Result<Self, String> {
+        let method = Method::named(&settings.method)?;
+        let signer = read_key(settings.private_key.as_deref(), |file| {
+            Signer::parse(method, file)
+        })?;
+        let given = read_key(settings.public_key.as_deref(), parse_public_key)?;
+        let own = signer.as_ref().and_then(Signer::public_key);
+        if signer.is_some() && given.is_some() && own != given {
+            return Err("pub-key does not belong to priv-key; leave it out".to_owned());
+        }
+        let algorithm: Option<&dyn VerificationAlgorithm> = match method {
+            Method::Hmac(_) => None,
+            Method::Rsa(_, algorithm) => Some(algorithm),
+            Method::Ecdsa(_, algorithm) => Some(algorithm),
+            Method::Ed25519 => Some(&sig::ED25519),
+        };
+        let verifier = algorithm
+            .zip(own.or(given))
+            .map(|(algorithm, key)| UnparsedPublicKey::new(algorithm, key));
+        if signer.is_none() && verifier.is_none() {
+            return Err("a key is missing; give priv-key=FILE".to_owned());
+        }
+        Ok(Self {
+            settings: settings.clone(),
+            signer,
+            verifier,
+        })
+    }
+
+    /// `None` without a private key.
+    pub fn issue(&self, credentials: &Credentials, unix_ms: u64) -> Option<String> {
+        let header = json!({"alg": self.settings.method, "typ": "JWT"});
+        let expiry = unix_ms.saturating_add(self.settings.ttl_ms).div_ceil(1000);
+        let claims =
+            json!({"username": *credentials.user, "revision": credentials.revision, "exp": expiry});
+        let message = [header, claims]
+            .map(|part| BASE64.encode(part.to_string()))
+            .join(".");
+        let signature = self.signer.as_ref()?.sign(message.as_bytes())?;
+        Some(format!("{message}.{signature}"))
+    }
+
+    /// Whose token this is, if it is genuine and in its time.
+    pub fn verify(&self, token: &str, unix_ms: u64) -> Option<Credentials> {
+        let (message, signature) = token.rsplit_once('.')?;
+        let signature = BASE64.decode(signature).ok()?;
+        match &self.signer {
+            Some(Signer::Hmac(key)) => hmac::verify(key, message.as_bytes(), &signature).ok()?,
+            _ => self
+                .verifier
+                .as_ref()?
+                .verify(message.as_bytes(), &signature)
+                .ok()?,
+        }
+        let parse = |part| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
+        let (header, claims) = message.split_once('.')?;
+        let (header, claims) = (parse(header)?, parse(claims)?);
+        let lifetime = claims["nbf"].as_f64().unwrap_or(0.0)..claims["exp"].as_f64()?;
+        let credentials = Credentials {
+            user: claims["username"].as_str()?.into(),
+            revision: Some(claims["revision"].as_u64()?),
+        };
+        let is_valid =
+            header["alg"] == self.settings.method && lifetime.contains(&(unix_ms as f64 / 1000.0));
+        is_valid.then_some(credentials)
+    }
+}
+
+fn read_key<T>(
+    path: Option<&Path>,
+    parse: impl Fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, String> {
+    let Some(path) = path else { return Ok(None) };
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes))
+        .map_err(|error| format!("{path:?} cannot be read: {error}"))?;
+    let unfit = || format!("{path:?} has no key for this sign-method (PEM; RSA from 2048 bits)");
+    parse(&bytes).map(Some).ok_or_else(unfit)
+}
+
+/// From a certificate, or by itself.
+fn parse_public_key(file: &[u8]) -> Option<Vec<u8>> {
+    let bits = |info: &SubjectPublicKeyInfo<'_>| info.subject_public_key.data.to_vec();
+    if let Ok(der) = CertificateDer::from_pem_slice(file) {
+        return Some(bits(X509Certificate::from_der(&der).ok()?.1.public_key()));
+    }
+    let der = SubjectPublicKeyInfoDer::from_pem_slice(file).ok()?;
+    Some(bits(&SubjectPublicKeyInfo::from_der(&der).ok()?.1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(method: &str, private: Option<String>, public: Option<String>) -> Result<Jwt, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name, pem: Option<String>| {
+            std::fs::write(dir.path().join(name), pem?).unwrap();
+            Some(dir.path().join(name))
+        };
+        Jwt::open(&JwtSettings {
+            method: method.to_owned(),
+            private_key: file("private", private),
+            public_key: file("public", public),
+            ttl_ms: 5000,
+        })
+    }
+
+    fn ada() -> Credentials {
+        Credentials {
+            user: "ada".into(),
+            revision: Some(7),
+        }
+    }
+
+    #[test]
+    fn a_token_is_good_until_it_expires_or_any_letter_changes() {
+        for (method, algorithm) in [
+            ("ES256", &rcgen::PKCS_ECDSA_P256_SHA256),
+            ("ES384", &rcgen::PKCS_ECDSA_P384_SHA384),
+            ("EdDSA", &rcgen::PKCS_ED25519),
+            ("HS512", &rcgen::PKCS_ED25519),
+        ] {
+            let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
+            let jwt = open(method, Some(key.serialize_pem()), None).unwrap();
+            let token = jwt.issue(&ada(), 1000).unwrap();
+            assert_eq!(jwt.verify(&token, 5999), Some(ada()), "{method}");
+            assert_eq!(jwt.verify(&token, 6000), None, "{method}");
+            for (at, letter) in token.char_indices() {
+                let mut forged = token.clone();
+                forged.replace_range(at..=at, if letter == 'A' { "B" } else { "A" });
+                assert_eq!(jwt.verify(&forged, 1000), None, "{method} {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_public_key_verifies_and_is_never_taken_for_a_secret() {
+        let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+        let verifier = open("ES256", None, Some(key.public_key_pem())).unwrap();
+        let token = |method, pem| {
+            open(method, Some(pem), None)
+                .unwrap()
+                .issue(&ada(), 0)
+                .unwrap()
+        };
+        assert_eq!(verifier.issue(&ada(), 0), None);
+        assert_eq!(
+            verifier.verify(&token("ES256", key.serialize_pem()), 0),
+            Some(ada())
+        );
+        assert_eq!(
+            verifier.verify(&token("ES256", other.serialize_pem()), 0),
+            None
+        );
+        assert_eq!(
+            verifier.verify(&token("HS256", key.public_key_pem()), 0),
+            None
+        );
+        assert!(
+            open(
+                "ES256",
+                Some(other.serialize_pem()),
+                Some(key.public_key_pem())
+            )
+            .is_err()
+        );
+        assert!(open("HS256", None, Some(key.public_key_pem())).is_err());
+    }
+}

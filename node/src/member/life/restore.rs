@@ -1,0 +1,60 @@
+//! How a directory with a restored history becomes that of a member of a new cluster.
+//!
+//! The cluster's first entry stands right behind the last one of the old cluster, as if a snapshot
+//! had brought it. Must not know: snapshot files.
+
+use crate::env::Disk;
+use crate::kv::Store;
+use crate::member::life::error::LifeError;
+use crate::member::life::genesis::{NewMember, WAL_DIR};
+use crate::storage::{DataDir, PeersSeen, Wal, WalOptions};
+use quorate_raft::{
+    EntryId, HardState, MemberId, Membership, Payload, Persist, PersistId, SnapshotMeta, Term,
+};
+use std::sync::Arc;
+
+/// Makes `dir` the directory of `new`; durable on return.
+pub fn adopt_history(
+    disk: &Arc<dyn Disk>,
+    dir: &mut DataDir,
+    store: Store,
+    new: &NewMember,
+    bump: u64,
+) -> Result<(), LifeError> {
+    let Some(Payload::Membership {
+        membership,
+        context,
+    }) = new.first_entry.as_ref().map(|it| &it.payload)
+    else {
+        return Err(LifeError::Failed(
+            "only a new cluster is restored".to_owned(),
+        ));
+    };
+    let (term, index) = (
+        Term(store.applied().term.0 + 1),
+        store.applied().index.next(),
+    );
+    let first = SnapshotMeta {
+        last: EntryId { term, index },
+        membership: Membership::clone(membership),
+        membership_index: index,
+    };
+    store.hand_to_new_cluster(&first, context, bump)?;
+    let options = WalOptions::new(dir.directory_id(), dir.incarnation());
+    let (mut wal, _) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
+    wal.append(&[Persist {
+        id: PersistId(0),
+        hard_state: Some(HardState { term, vote: None }),
+        entries: Vec::new(),
+    }])?;
+    wal.save_base(&first)?;
+    wal.sync()?;
+    PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?.begin(&new.seeds)?;
+    dir.become_member(
+        new.cluster.uuid,
+        new.cluster.id,
+        MemberId(new.member_id),
+        new.epoch,
+    )?;
+    Ok(())
+}

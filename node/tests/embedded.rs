@@ -1,0 +1,55 @@
+//! The store inside a program, and the examples of it.
+
+#[path = "../examples/counter.rs"]
+mod counter;
+#[path = "../examples/registry.rs"]
+mod registry;
+
+use quorate_node::embed::{Store, Update};
+use std::time::Duration;
+use tempfile::TempDir;
+
+async fn open(dir: &TempDir) -> Store {
+    let mut store = Store::open(dir.path().join("data")).expect("a free directory");
+    store.ready().await.expect("it elects itself");
+    store
+}
+
+#[test]
+fn the_examples_run() {
+    registry::main().unwrap();
+    counter::main().unwrap();
+}
+
+#[tokio::test]
+async fn a_watcher_that_a_compaction_overtakes_begins_again() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir).await;
+    let mut watcher = store.watch("");
+    assert_eq!(watcher.next().await, Ok(Update::All(Vec::new())));
+    store.put("a", "1").await.unwrap();
+    store
+        .compact(store.put("a", "2").await.unwrap())
+        .await
+        .unwrap();
+    assert_eq!(watcher.next().await, store.list("").await.map(Update::All));
+    assert_eq!(store.delete("a").await, Ok(true));
+    let update = watcher.next().await.unwrap();
+    assert!(
+        matches!(&update, Update::Changes(events) if events[0].is_deletion()),
+        "{update:?}"
+    );
+    store.close().await;
+    assert!(watcher.next().await.is_err());
+}
+
+#[tokio::test]
+async fn keys_outlive_a_close_and_a_lease_is_told_of_it() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir).await;
+    store.put("a", "1").await.unwrap();
+    let lease = store.lease(Duration::from_secs(2)).await.unwrap();
+    store.close().await;
+    lease.lost().await;
+    assert_eq!(open(&dir).await.get("a").await.unwrap().unwrap().value, "1");
+}

@@ -1,0 +1,173 @@
+//! Alarms, and snapshot files from the stream to the restored store.
+
+use crate::auth::post;
+use crate::lone::Lone;
+use quorate_api::{client, etcdserverpb as pb};
+use quorate_node::NodeConfig;
+use quorate_node::config::{InitialMember, InitialState, Start};
+use quorate_node::embed::{Revision, Store};
+use quorate_node::snapshot::Snapshot;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use tempfile::TempDir;
+
+fn refusal(lone: &Lone, path: &str) -> Value {
+    post(lone, "", path, &json!({"key": "YQ=="}))["error"].clone()
+}
+
+fn alarm(lone: &Lone, action: &str, kind: &str) -> Value {
+    let request = json!({"action": action, "memberID": 1, "alarm": kind});
+    post(lone, "", "maintenance/alarm", &request)["alarms"].clone()
+}
+
+#[tokio::test]
+async fn a_full_quota_stops_all_but_deletions_until_it_is_disarmed() {
+    let lone = Lone::configured(TempDir::new().unwrap(), |config| {
+        (config.quota_alarm, config.hot.quota_backend_bytes) = (true, Some(1));
+    });
+    let (lone, full) = (lone.await, "etcdserver: mvcc: database space exceeded");
+    assert_eq!(refusal(&lone, "kv/put"), full);
+    // With room again.
+    let lone = lone.restarted().await;
+    assert_eq!(
+        alarm(&lone, "GET", "NONE"),
+        json!([{"memberID": "1", "alarm": "NOSPACE"}])
+    );
+    assert_eq!(refusal(&lone, "kv/put"), full);
+    assert_eq!(refusal(&lone, "lease/grant"), full);
+    assert_eq!(refusal(&lone, "kv/deleterange"), Value::Null);
+    assert!(
+        lone.http("GET /health HTTP/1.0", "")
+            .contains("ALARM NOSPACE")
+    );
+    assert!(
+        lone.http("GET /health?exclude=NOSPACE HTTP/1.0", "")
+            .contains("200 OK")
+    );
+    assert!(alarm(&lone, "DEACTIVATE", "NOSPACE").is_array());
+    assert_eq!(refusal(&lone.restarted().await, "kv/put"), Value::Null);
+}
+
+#[tokio::test]
+async fn a_corrupt_cluster_is_read_and_not_changed() {
+    let lone = Lone::new().await;
+    alarm(&lone, "ACTIVATE", "CORRUPT");
+    for path in [
+        "kv/put",
+        "kv/deleterange",
+        "kv/compaction",
+        "lease/grant",
+        "lease/revoke",
+    ] {
+        assert_eq!(
+            refusal(&lone, path),
+            "etcdserver: corrupt cluster",
+            "{path}"
+        );
+    }
+    assert_eq!(refusal(&lone, "kv/range"), Value::Null);
+    assert!(lone.http("GET /readyz/data_corruption HTTP/1.0", "").contains("CORRUPT"));
+}
+
+async fn save(lone: &Lone) -> PathBuf {
+    let stream = client::maintenance(lone.channel.clone())
+        .snapshot(pb::SnapshotRequest {})
+        .await;
+    let (mut stream, mut file) = (stream.expect("a snapshot").into_inner(), Vec::new());
+    let mut announced = None;
+    while let Some(piece) = stream.message().await.expect("a whole stream") {
+        file.extend(piece.blob);
+        announced.get_or_insert(file.len() as u64 + piece.remaining_bytes + 32);
+    }
+    assert_eq!(announced, Some(file.len() as u64));
+    let path = lone.data.path().join("backup");
+    std::fs::write(&path, file).expect("room for it");
+    path
+}
+
+fn member(dir: &Path) -> NodeConfig {
+    let (name, peer_url) = ("new".to_owned(), "http://localhost:2380".to_owned());
+    NodeConfig {
+        advertise_peer_urls: vec![peer_url.clone()],
+        start: Start::Static {
+            initial_cluster: vec![InitialMember { name, peer_url }],
+            state: InitialState::New,
+            token: String::new(),
+        },
+        ..NodeConfig::managed("new", dir.join("restored"))
+    }
+}
+
+#[tokio::test]
+async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
+    let lone = Lone::new().await;
+    lone.put("a", 1 << 20, 0).await;
+    let revision = lone.put("b", 1 << 20, 0).await;
+    alarm(&lone, "ACTIVATE", "NOSPACE");
+    let (file, member) = (save(&lone).await, member(lone.data.path()));
+    let restore = || Snapshot::open(&file, true)?.restore(&member, 1000);
+    let summary = restore().unwrap();
+    assert_eq!((summary.revision, summary.keys), (revision, 2));
+    assert_eq!(
+        post(&lone, "", "maintenance/hashkv", &json!({}))["hash"],
+        summary.hash
+    );
+    assert!(
+        restore()
+            .unwrap_err()
+            .to_string()
+            .contains("no empty directory")
+    );
+    for start in 1..=2 {
+        let mut store = Store::start(member.clone()).unwrap();
+        store.ready().await.unwrap();
+        assert_eq!(
+            store.get("b").await.unwrap().unwrap().mod_revision.0,
+            revision
+        );
+        assert_eq!(
+            store.put("c", "").await,
+            Ok(Revision(revision + 1000 + start))
+        );
+        store.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_file_is_refused_even_without_its_checksum() {
+    let lone = Lone::new().await;
+    lone.put("a", 1000, 0).await;
+    let (file, dir) = (save(&lone).await, TempDir::new().unwrap());
+    let whole = std::fs::read(&file).unwrap();
+    for at in (0..whole.len() - 600).step_by(211) {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 1;
+        for bytes in [&flipped[..], &flipped[..whole.len() - 32], &whole[..at]] {
+            std::fs::write(&file, bytes).unwrap();
+            let restored =
+                Snapshot::open(&file, false).and_then(|it| it.restore(&member(dir.path()), 0));
+            assert!(restored.is_err(), "byte {at} of {}", bytes.len());
+            assert_eq!(
+                dir.path().read_dir().unwrap().count(),
+                0,
+                "nothing is left behind"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn h28_an_alarm_goes_with_its_member() {
+    let lone = Lone::new().await;
+    let learner = json!({"peerURLs": ["http://127.0.0.1:1"], "isLearner": true});
+    let id = post(&lone, "", "cluster/member/add", &learner)["member"]["ID"].clone();
+    post(
+        &lone,
+        "",
+        "maintenance/alarm",
+        &json!({"action": 1, "memberID": id, "alarm": 1}),
+    );
+    assert_ne!(refusal(&lone, "kv/put"), Value::Null);
+    post(&lone, "", "cluster/member/remove", &json!({"ID": id}));
+    assert_eq!(refusal(&lone, "kv/put"), Value::Null);
+}

@@ -1,0 +1,72 @@
+//! `docs/openapi.json` is what a member serves, and says what its routes do.
+
+use crate::lone::Lone;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+fn json(lone: &Lone, request: &str) -> Value {
+    let body = if request.starts_with("PUT") {
+        r#"{"value":""}"#
+    } else {
+        ""
+    };
+    let answer = lone.http(&format!("{request} HTTP/1.0"), body);
+    serde_json::from_str(answer.split_once("\r\n\r\n").expect("a head").1).expect("JSON")
+}
+
+#[tokio::test]
+async fn the_file_is_what_a_member_serves() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
+    let served = json(&Lone::new().await, "GET /openapi.json");
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+        std::fs::write(path, format!("{served:#}\n")).unwrap();
+    }
+    let kept: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    assert!(kept == served, "run this test with UPDATE_GOLDENFILES=1");
+}
+
+#[tokio::test]
+async fn routes_take_the_parameters_and_answer_the_fields_that_it_names() {
+    let lone = Lone::new().await;
+    let document = json(&lone, "GET /openapi.json");
+    for (method, path, query) in [
+        ("PUT", "/key/{key}", "ttl=60"),
+        ("GET", "/key/{key}", ""),
+        ("GET", "/key", "prefix="),
+        ("GET", "/history/{key}", ""),
+        ("GET", "/watch", ""),
+        ("DELETE", "/key/{key}", ""),
+    ] {
+        let route = &document["paths"][path][method.to_lowercase()];
+        let ask = |query| {
+            json(
+                &lone,
+                &format!("{method} {}?{query}", path.replace("{key}", "a")),
+            )
+        };
+        let parameters = route["parameters"].as_array().unwrap().iter();
+        let named: Vec<_> = parameters
+            .filter(|it| it["in"] == "query")
+            .filter_map(|it| it["name"].as_str())
+            .collect();
+        // A route that is given a wrong parameter lists the right ones.
+        let remedy = ask("wrong=1")["remedy"].to_string();
+        assert!(
+            named.is_empty() || remedy.contains(&format!(": {}.", named.join(", "))),
+            "{path}: {remedy}"
+        );
+        let Some(schema) =
+            route["responses"]["200"]["content"]["application/json"]["schema"]["$ref"].as_str()
+        else {
+            continue;
+        };
+        let fields = |object: &Value| -> BTreeSet<String> {
+            object.as_object().unwrap().keys().cloned().collect()
+        };
+        let (answer, schema) = (ask(query), document.pointer(&schema[1..]).unwrap());
+        assert!(
+            fields(&answer).is_subset(&fields(&schema["properties"])),
+            "{path}: {answer}"
+        );
+    }
+}
