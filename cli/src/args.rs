@@ -130,6 +130,16 @@ pub enum Command {
     Status(commands::status::StatusArgs),
     /// Check that each member answers a linearizable read.
     EndpointHealth(commands::endpoint_health::EndpointHealthArgs),
+    /// Check that members hold the same keys.
+    Hashkv(commands::maintenance::HashkvArgs),
+    /// Show and disarm alarms.
+    Alarm(commands::maintenance::AlarmArgs),
+    /// Have members of etcd give free space back.
+    Defrag(commands::maintenance::DefragArgs),
+    /// Save, check and restore backups.
+    Snapshot(commands::snapshot::SnapshotArgs),
+    /// Copy a running etcd into this cluster.
+    Migrate(commands::migrate::MigrateArgs),
     /// Wait until a health page says yes.
     Probe(commands::probe::ProbeArgs),
     /// Run the cluster of a KvCluster manifest as processes on this machine.
@@ -176,6 +186,11 @@ impl Command {
             Command::MoveLeader(_) => "move-leader",
             Command::Status(_) => "status",
             Command::EndpointHealth(_) => "endpoint-health",
+            Command::Hashkv(_) => "hashkv",
+            Command::Alarm(_) => "alarm",
+            Command::Defrag(_) => "defrag",
+            Command::Snapshot(_) => "snapshot",
+            Command::Migrate(_) => "migrate",
             Command::Probe(_) => "probe",
             Command::Up(_) => "up",
             Command::Node(_) => "node",

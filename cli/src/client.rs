@@ -299,7 +299,7 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "database space exceeded",
         "No member takes more data before there is room for it. See `quorate status`: it says which is full, \
-         the quota or a disk, and what to do.",
+         the quota or a disk, and what to do. If it names an alarm, `quorate alarm disarm` afterwards.",
     ),
     (
         "request is too large",

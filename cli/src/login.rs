@@ -24,7 +24,7 @@ pub struct LoginArgs {
         env = "QUORATE_USER",
         hide_env_values = true
     )]
-    login: Option<String>,
+    pub login: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -24,8 +24,8 @@ use clap::Parser as _;
 
 use crate::args::{Cli, Command};
 use crate::commands::{
-    auth, compact, completion, del, endpoint_health, get, history, lease, list, lock, member,
-    move_leader, operator, probe, put, status, txn, up, version, watch,
+    auth, compact, completion, del, endpoint_health, get, history, lease, list, lock, maintenance,
+    member, migrate, move_leader, operator, probe, put, snapshot, status, txn, up, version, watch,
 };
 use crate::failure::Failure;
 
@@ -107,6 +107,11 @@ fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
         Command::MoveLeader(args) => block_on(move_leader::run(&args, &common)),
         Command::Status(args) => block_on(status::run(&args, &common)),
         Command::EndpointHealth(args) => block_on(endpoint_health::run(&args, &common)),
+        Command::Hashkv(args) => block_on(maintenance::hashkv(&args, &common)),
+        Command::Alarm(args) => block_on(maintenance::alarm(&args, &common)),
+        Command::Defrag(args) => block_on(maintenance::defrag(&args, &common)),
+        Command::Snapshot(args) => block_on(snapshot::run(args, &common)),
+        Command::Migrate(args) => block_on(migrate::run(args, &common)),
         Command::Probe(args) => block_on(probe::run(&args, &common)),
         Command::Up(args) => block_on(up::run(&args, &common)),
         Command::Node(raw) => return launch::node(launch::CalledAs::QuorateNode, &raw.args),

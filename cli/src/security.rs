@@ -60,6 +60,15 @@ pub struct TlsArgs {
 }
 
 impl TlsArgs {
+    pub fn of_files(cacert: Option<PathBuf>, cert: Option<PathBuf>, key: Option<PathBuf>) -> Self {
+        Self {
+            cacert,
+            cert,
+            key,
+            ..Self::default()
+        }
+    }
+
     /// What the options say; `None` when there are none of them.
     pub fn client(&self) -> Result<Option<ClientTls>, Failure> {
         let usage = |error: FileError| Failure::usage(error.to_string());

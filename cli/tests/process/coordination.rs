@@ -1,27 +1,7 @@
 //! `watch`, `lease`, `lock` and the verbs of auth, on three members.
 
 use super::harness::{Cluster, http, wait_for};
-use std::process::{Child, Command, Stdio};
-
-/// A shell in the cluster's folder, in which `quorate` speaks to all members.
-fn spawn(cluster: &Cluster, script: &str) -> Child {
-    let endpoints = [0, 1, 2].map(|slot| format!("127.0.0.1:{}", cluster.port(slot)));
-    let script = format!(r#"quorate() {{ "$0" --timeout 30s "$@"; }}; {script}"#);
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-ec", &script, env!("CARGO_BIN_EXE_quorate")])
-        .current_dir(&cluster.dir);
-    shell
-        .env("QUORATE_ENDPOINTS", endpoints.join(","))
-        .stdout(Stdio::piped());
-    shell.spawn().expect("a shell")
-}
-
-fn output(child: Child) -> String {
-    let output = child.wait_with_output().expect("it ends");
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8_lossy(&output.stdout).replace('\n', " ")
-}
+use super::shell::{output, spawn};
 
 #[test]
 fn a_watch_goes_on_and_a_lease_expires_although_their_member_is_killed() {

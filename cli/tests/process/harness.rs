@@ -95,20 +95,31 @@ impl Cluster {
 
     /// Starts a member's process; its directory may be new or old.
     pub fn spawn(&mut self, slot: usize) {
-        let initial: Vec<String> = (0..3)
-            .map(|n| format!("m{n}=http://127.0.0.1:{}", self.port(n) + 1))
-            .collect();
-        let client = format!("http://127.0.0.1:{}", self.port(slot));
-        let peer = format!("http://127.0.0.1:{}", self.port(slot) + 1);
-        let args = [
+        self.spawn_with(slot, &[]);
+    }
+
+    /// The flags that say who a member is.
+    pub fn identity(&self, slot: usize) -> [String; 4] {
+        let peer = |slot| format!("http://127.0.0.1:{}", self.port(slot) + 1);
+        let initial = [0, 1, 2].map(|n| format!("m{n}={}", peer(n)));
+        [
             format!("--name=m{slot}"),
             format!("--data-dir={}", self.data(slot).display()),
+            format!("--initial-advertise-peer-urls={}", peer(slot)),
+            format!("--initial-cluster={}", initial.join(",")),
+        ]
+    }
+
+    /// Starts a member's process with more flags, which win.
+    pub fn spawn_with(&mut self, slot: usize, more: &[String]) {
+        let client = format!("http://127.0.0.1:{}", self.port(slot));
+        let peer = format!("http://127.0.0.1:{}", self.port(slot) + 1);
+        let ports = [
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
             format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster={}", initial.join(",")),
         ];
+        let args = [&self.identity(slot)[..], &ports, more].concat();
         self.nodes[slot] = Some(spawn_node(&args, &self.log_path(slot)));
     }
 

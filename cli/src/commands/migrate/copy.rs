@@ -1,0 +1,223 @@
+//! Writes to the target of a migration, which must never destroy what somebody else has put there.
+//!
+//! Every write also writes the marker, so a key that is newer than the marker is a stranger's.
+//! Each write is conditional on that for its own keys, and the whole store is looked through when
+//! its revision has moved without us.
+
+use quorate_api::client as api;
+use quorate_api::etcdserverpb as pb;
+use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use quorate_api::etcdserverpb::request_op::Request;
+use std::collections::BTreeMap;
+use tonic::codegen::Bytes;
+
+use super::store::{ALL, MARKER, Store};
+use crate::failure::Failure;
+use crate::output::{hex, shown};
+
+/// With the marker, these fit the default limits of a transaction.
+const BATCH_KEYS: usize = 127;
+const BATCH_BYTES: usize = 512 << 10;
+
+pub struct Replica {
+    pub target: Store,
+    source: String,
+    /// The revision of our last write, up to which the target holds nothing but ours.
+    written: i64,
+    pending: BTreeMap<Bytes, Request>,
+    pending_bytes: usize,
+}
+
+impl Replica {
+    /// Takes a target that is empty, or an untouched copy of this source.
+    pub async fn claim(mut target: Store, source: u64) -> Result<Self, Failure> {
+        let found = target
+            .range(pb::RangeRequest {
+                key: MARKER,
+                ..Default::default()
+            })
+            .await?;
+        let (source, now) = (hex(source), found.header.unwrap_or_default().revision);
+        let mut copy = Self {
+            target,
+            source,
+            written: 0,
+            pending: BTreeMap::new(),
+            pending_bytes: 0,
+        };
+        if let Some(marker) = found.kvs.first() {
+            let text = String::from_utf8_lossy(&marker.value);
+            let before = text
+                .strip_prefix(&format!("{} ", copy.source))
+                .and_then(|it| it.parse().ok());
+            copy.written = before.ok_or_else(|| {
+                Failure::refused("the target is an unfinished copy of another cluster. Check --from and --endpoints.")
+            })?;
+            copy.advance(marker.mod_revision).await?;
+        }
+        copy.check_alone_until(now).await?;
+        copy.write(copy.marker()).await?;
+        Ok(copy)
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.written
+    }
+
+    /// Writes or deletes a key, by the next [`Self::flush`] at the latest.
+    pub async fn set(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Failure> {
+        let bytes = value.as_ref().map_or(0, Bytes::len);
+        let request = match value {
+            _ if key == MARKER => return Ok(()),
+            Some(value) => put(key.clone(), value),
+            None => delete(key.clone()),
+        };
+        self.push(key, request, bytes).await
+    }
+
+    /// Grants a lease its whole time, and makes the puts that tie keys to it.
+    pub async fn attach(
+        &mut self,
+        id: i64,
+        ttl: i64,
+        puts: Vec<pb::PutRequest>,
+    ) -> Result<(), Failure> {
+        let grant = async |channel| {
+            let mut leases = api::lease(channel);
+            // Left by an earlier try, it has no keys any more, and little time.
+            match leases.lease_revoke(pb::LeaseRevokeRequest { id }).await {
+                Err(status) if status.code() != tonic::Code::NotFound => Err(status),
+                _ => leases.lease_grant(pb::LeaseGrantRequest { id, ttl }).await,
+            }
+        };
+        self.target.call(grant).await?;
+        for put in puts {
+            self.push(put.key.clone(), Request::RequestPut(put), 0)
+                .await?;
+        }
+        self.flush().await
+    }
+
+    pub async fn flush(&mut self) -> Result<(), Failure> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        self.write(self.marker()).await
+    }
+
+    /// From now on no migration touches the target.
+    pub async fn release(mut self) -> Result<(), Failure> {
+        self.write(delete(MARKER)).await
+    }
+
+    /// It also says how far the target was checked, for a run that ends before it checks further.
+    fn marker(&self) -> Request {
+        put(MARKER, format!("{} {}", self.source, self.written).into())
+    }
+
+    async fn push(
+        &mut self,
+        key: Bytes,
+        request: Request,
+        value_bytes: usize,
+    ) -> Result<(), Failure> {
+        let bytes = 2 * key.len() + value_bytes;
+        if self.pending.len() == BATCH_KEYS || self.pending_bytes + bytes > BATCH_BYTES {
+            self.flush().await?;
+        }
+        self.pending_bytes += bytes;
+        self.pending.insert(key, request);
+        Ok(())
+    }
+
+    async fn write(&mut self, marker: Request) -> Result<(), Failure> {
+        self.pending.insert(MARKER, marker);
+        self.pending_bytes = 0;
+        let guarded = std::mem::take(&mut self.pending)
+            .into_iter()
+            .map(|(key, request)| {
+                // A marker that has gone says that another run has finished.
+                let (result, revision) = if key == MARKER {
+                    (CompareResult::Equal, self.written)
+                } else {
+                    (CompareResult::Less, self.written + 1)
+                };
+                let compare = pb::Compare {
+                    key,
+                    target: CompareTarget::Mod.into(),
+                    result: result.into(),
+                    target_union: Some(TargetUnion::ModRevision(revision)),
+                    ..Default::default()
+                };
+                (
+                    compare,
+                    pb::RequestOp {
+                        request: Some(request),
+                    },
+                )
+            });
+        let (compare, success) = guarded.unzip();
+        let txn = pb::TxnRequest {
+            compare,
+            success,
+            failure: Vec::new(),
+        };
+        let answer = self
+            .target
+            .call(async |channel| api::kv(channel).txn(txn.clone()).await)
+            .await?;
+        if !answer.succeeded {
+            return Err(Failure::refused(
+                "the target has changed unexpectedly: somebody else writes to it, or an answer was \
+                 lost. Run this again, once at a time.",
+            ));
+        }
+        self.advance(answer.header.unwrap_or_default().revision)
+            .await
+    }
+
+    async fn advance(&mut self, written: i64) -> Result<(), Failure> {
+        self.check_alone_until(written - 1).await?;
+        self.written = written;
+        Ok(())
+    }
+
+    /// Refuses a key that was written after our last write and up to `revision`.
+    async fn check_alone_until(&mut self, revision: i64) -> Result<(), Failure> {
+        if revision == self.written {
+            return Ok(());
+        }
+        let newer = pb::RangeRequest {
+            key: ALL,
+            range_end: ALL,
+            limit: 1,
+            keys_only: true,
+            min_mod_revision: self.written + 1,
+            max_mod_revision: revision,
+            ..Default::default()
+        };
+        let Some(stranger) = self.target.range(newer).await?.kvs.pop() else {
+            return Ok(());
+        };
+        Err(Failure::refused(format!(
+            "the target is in use: key {} is not part of an unfinished copy, and would be lost.\n\
+             Check --endpoints, or migrate to an empty cluster.",
+            shown(&stranger.key)
+        )))
+    }
+}
+
+fn put(key: Bytes, value: Bytes) -> Request {
+    Request::RequestPut(pb::PutRequest {
+        key,
+        value,
+        ..Default::default()
+    })
+}
+
+fn delete(key: Bytes) -> Request {
+    Request::RequestDeleteRange(pb::DeleteRangeRequest {
+        key,
+        ..Default::default()
+    })
+}

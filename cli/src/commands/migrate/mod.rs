@@ -1,0 +1,255 @@
+//! `quorate migrate`: make this cluster a copy of a running etcd, and keep it one.
+//!
+//! It keeps no state: every run compares both stores key by key, writes what differs, and follows
+//! the source's watch from there. Keys get their leases only at the end, so that nothing expires in
+//! the copy by itself.
+
+mod copy;
+mod store;
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb as pb;
+use quorate_api::etcdserverpb::watch_request::RequestUnion;
+use quorate_api::mvccpb::event::EventType;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::watch::{RETRY_PAUSE, needing_leader};
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::endpoints::Endpoints;
+use crate::failure::Failure;
+use crate::login::LoginArgs;
+use crate::output::Printer;
+use crate::security::TlsArgs;
+use copy::Replica;
+use store::{ALL, Scan, Store};
+
+/// How often what has come is written, at least, and the source is asked how far it is.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Options of `migrate`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate migrate --from old:2379            copy, then follow until Ctrl-C
+  quorate migrate --from old:2379 --finish   once the clients of the old cluster are stopped
+
+The source is only read. The target (--endpoints) must be empty at first, and nobody else may write
+to it before --finish. Stop and repeat either command at any time.
+
+Keys, values and leases are copied. Revisions are new, so restart clients instead of redirecting
+them. To keep revisions, history and users, restore a snapshot of etcd: `quorate snapshot --help`.")]
+pub struct MigrateArgs {
+    /// Members of the cluster to copy from.
+    #[arg(long, value_name = "LIST", value_parser = Endpoints::parse)]
+    from: Endpoints,
+    /// Compare once more, give keys their leases, and hand the copy over to its clients.
+    #[arg(long)]
+    finish: bool,
+    /// As --user, for the source.
+    #[arg(
+        long,
+        value_name = "NAME:PASSWORD",
+        env = "QUORATE_FROM_USER",
+        hide_env_values = true
+    )]
+    from_user: Option<String>,
+    /// As --cacert, for the source.
+    #[arg(long, value_name = "FILE")]
+    from_cacert: Option<PathBuf>,
+    /// As --cert, for the source.
+    #[arg(long, value_name = "FILE", requires = "from_key")]
+    from_cert: Option<PathBuf>,
+    /// As --key, for the source.
+    #[arg(long, value_name = "FILE", requires = "from_cert")]
+    from_key: Option<PathBuf>,
+}
+
+pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
+    if let Some(user) = &args.from_user {
+        if !user.contains(':') {
+            // The password in the environment is the target's, and must not go to the source.
+            return Err(Failure::usage(
+                "--from-user has no password. Write NAME:PASSWORD.",
+            ));
+        }
+        eprintln!(
+            "quorate migrate: users and roles are not copied; add them to the target yourself."
+        );
+    }
+    let from = Common {
+        endpoints: args.from,
+        login: LoginArgs {
+            login: args.from_user,
+        },
+        tls: TlsArgs::of_files(args.from_cacert, args.from_cert, args.from_key),
+        ..common.clone()
+    };
+    let printer = Printer::endless(common)?;
+    loop {
+        let mut source = Store::connect("the source", Client::new(&from)?).await?;
+        let target = Store::connect("the target", Client::new(common)?).await?;
+        let pb::ResponseHeader {
+            cluster_id,
+            revision,
+            ..
+        } = source.header().await?;
+        let mut copy = Replica::claim(target, cluster_id).await?;
+        let (keys, leases) = mirror(&mut source, &mut copy, revision).await?;
+        report(&printer, "copied", revision, &format!("{keys} keys"))?;
+        if args.finish {
+            finish(&mut source, copy, revision, leases).await?;
+            return report(
+                &printer,
+                "finished",
+                revision,
+                "start the clients on the target",
+            );
+        }
+        follow(&mut source, &mut copy, revision, &printer).await?;
+        eprintln!("quorate migrate: the watch has ended; comparing again");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result<(), Failure> {
+    match printer.format() {
+        Format::Json => {
+            printer.json(&json!({"state": state, "revision": revision, "remark": remark}))
+        }
+        Format::Table | Format::Simple => {
+            printer.line(format!("{state} at revision {revision}: {remark}"))
+        }
+    }
+}
+
+/// Makes the copy what the source was at `revision`. Returns how many keys that is, and the puts
+/// that would give them their leases.
+async fn mirror(
+    source: &mut Store,
+    copy: &mut Replica,
+    revision: i64,
+) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
+    let (mut wanted, mut present) = (Scan::at(revision), Scan::at(copy.revision()));
+    let (mut keys, mut leases) = (0, Vec::new());
+    let mut ours = present.next(&mut copy.target).await?;
+    loop {
+        let theirs = wanted.next(source).await?;
+        while let Some(gone) =
+            ours.take_if(|ours| theirs.as_ref().is_none_or(|it| ours.key < it.key))
+        {
+            copy.set(gone.key, None).await?;
+            ours = present.next(&mut copy.target).await?;
+        }
+        let Some(theirs) = theirs else { break };
+        let same = ours.take_if(|ours| ours.key == theirs.key);
+        if same.is_some() {
+            ours = present.next(&mut copy.target).await?;
+        }
+        if theirs.lease != 0 {
+            // A slice would keep its whole page in memory.
+            let (key, lease) = (theirs.key.to_vec().into(), theirs.lease);
+            leases.push(pb::PutRequest {
+                key,
+                lease,
+                ignore_value: true,
+                ..Default::default()
+            });
+        }
+        // One with a lease is of a finish that was interrupted.
+        if same.is_none_or(|ours| ours.value != theirs.value || ours.lease != 0) {
+            copy.set(theirs.key, Some(theirs.value)).await?;
+        }
+        keys += 1;
+    }
+    copy.flush().await?;
+    Ok((keys, leases))
+}
+
+/// Writes what happens after `revision`, until the watch ends.
+async fn follow(
+    source: &mut Store,
+    copy: &mut Replica,
+    mut revision: i64,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    let create = pb::WatchCreateRequest {
+        key: ALL,
+        range_end: ALL,
+        start_revision: revision + 1,
+        ..Default::default()
+    };
+    let request = pb::WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+    let open = async |channel| {
+        api::watch(channel)
+            .watch(needing_leader(tokio_stream::once(request.clone())))
+            .await
+    };
+    let mut stream = source.call(open).await?;
+    let (mut ticks, mut told) = (tokio::time::interval(REPORT_INTERVAL), None);
+    loop {
+        let response = tokio::select! {
+            response = stream.message() => response,
+            _ = ticks.tick() => {
+                copy.flush().await?;
+                let behind = source.header().await?.revision - revision;
+                match behind {
+                    _ if told.replace((revision, behind)) == Some((revision, behind)) => {}
+                    0 => report(printer, "equal", revision, "ready for --finish")?,
+                    _ => report(printer, "following", revision, &format!("{behind} behind"))?,
+                }
+                continue;
+            }
+        };
+        let Some(response) = response.ok().flatten().filter(|it| !it.canceled) else {
+            return Ok(());
+        };
+        for event in response.events {
+            let (is_put, kv) = (
+                event.r#type() == EventType::Put,
+                event.kv.unwrap_or_default(),
+            );
+            revision = kv.mod_revision;
+            copy.set(kv.key, is_put.then_some(kv.value)).await?;
+        }
+    }
+}
+
+async fn finish(
+    source: &mut Store,
+    mut copy: Replica,
+    revision: i64,
+    leased: Vec<pb::PutRequest>,
+) -> Result<(), Failure> {
+    let list = async |channel| {
+        api::lease(channel)
+            .lease_leases(pb::LeaseLeasesRequest {})
+            .await
+    };
+    let listed = source.call(list).await?.leases;
+    let mut leases: BTreeMap<i64, Vec<_>> = listed.iter().map(|it| (it.id, Vec::new())).collect();
+    for put in leased {
+        leases.entry(put.lease).or_default().push(put);
+    }
+    for (id, puts) in leases {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let ttl = source
+            .call(async |channel| api::lease(channel).lease_time_to_live(request).await)
+            .await?
+            .granted_ttl;
+        copy.attach(id, ttl, puts).await?;
+    }
+    match source.header().await?.revision {
+        now if now == revision => copy.release().await,
+        now => Err(Failure::refused(format!(
+            "the source went from revision {revision} to {now} meanwhile, so the copy is not finished.\n\
+             Stop its clients, let their short leases expire, and run this again."
+        ))),
+    }
+}

@@ -1,0 +1,159 @@
+//! `quorate snapshot`: save a backup, look into one, make a data directory of one.
+
+use clap::{Args, Subcommand};
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::SnapshotRequest;
+use quorate_node::snapshot::{BUMP_MAX, Snapshot, Summary};
+use quorate_node::{NodeConfig, flags};
+use serde_json::json;
+use std::error::Error;
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::output::{Printer, size};
+
+/// Options of `snapshot`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate snapshot save backup.db
+  quorate snapshot status backup.db
+  quorate snapshot restore backup.db --data-dir new && quorate node --data-dir new
+
+Snapshots of etcd are read as well, with their history, leases and users.")]
+pub struct SnapshotArgs {
+    #[command(subcommand)]
+    command: SnapshotCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotCommand {
+    /// Fetch the state of a running member. The file appears when it is whole and verified.
+    Save {
+        /// Where to put it; an older one is replaced.
+        file: PathBuf,
+    },
+    /// Say what is in a snapshot. Restores it for a moment in $TMPDIR, which needs room for it.
+    Status(Source),
+    /// Make the data directory of one member of a new cluster; run it for each, with the same file.
+    Restore(RestoreArgs),
+}
+
+#[derive(Args, Debug)]
+struct Source {
+    /// A snapshot of Quorate or of etcd.
+    file: PathBuf,
+    /// Take a file that has no checksum: member/snap/db of a stopped etcd.
+    #[arg(long)]
+    skip_hash_check: bool,
+}
+
+#[derive(Args, Debug)]
+struct RestoreArgs {
+    #[command(flatten)]
+    source: Source,
+    /// The directory to make.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// The name of this member.
+    #[arg(long, default_value = "default")]
+    name: String,
+    /// Where the other members will reach this one.
+    #[arg(long, value_name = "URLS", default_value = "http://localhost:2380")]
+    initial_advertise_peer_urls: String,
+    /// name=peer-url of every member; without it, this one is alone.
+    #[arg(long, value_name = "LIST")]
+    initial_cluster: Option<String>,
+    /// Tells clusters apart that are restored from the same file.
+    #[arg(long, value_name = "TEXT", default_value = "etcd-cluster")]
+    initial_cluster_token: String,
+    /// Raise the revision by so much and compact, so that clients that have seen later revisions
+    /// read again; 0 keeps revision and history.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000_000, value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
+    bump_revision: u64,
+}
+
+pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
+    let printer = Printer::new(common, Format::Table);
+    let failed =
+        |file: &Path, error: &dyn Error| Failure::refused(format!("{}: {error}", file.display()));
+    let (source, target) = match &args.command {
+        SnapshotCommand::Save { file } => {
+            let bytes = save(&Client::new(common)?, file)
+                .await
+                .map_err(|error| failed(file, &*error))?;
+            let row = vec![file.display().to_string(), size(bytes.cast_signed())];
+            let json = json!({"file": row[0], "bytes": bytes});
+            return printer.records(&["SAVED", "SIZE"], vec![row], &json);
+        }
+        SnapshotCommand::Status(source) => (source, None),
+        SnapshotCommand::Restore(args) => {
+            (&args.source, Some((args.member()?, args.bump_revision)))
+        }
+    };
+    let summary =
+        Snapshot::open(&source.file, !source.skip_hash_check).and_then(|snapshot| match target {
+            Some((member, bump)) => snapshot.restore(&member, bump),
+            None => snapshot.summary(),
+        });
+    let Summary {
+        revision,
+        hash,
+        keys,
+        leases,
+        users,
+    } = summary.map_err(|error| failed(&source.file, &error))?;
+    let json =
+        json!({"revision": revision, "hash": hash, "keys": keys, "leases": leases, "users": users});
+    let heading = ["REVISION", "HASH", "KEYS", "LEASES", "USERS"];
+    let row = heading.map(|name| json[name.to_lowercase()].to_string());
+    printer.records(&heading, vec![row.into()], &json)
+}
+
+impl RestoreArgs {
+    fn member(&self) -> Result<NodeConfig, Failure> {
+        let member = flags::initial_member(
+            &self.name,
+            &self.initial_advertise_peer_urls,
+            self.initial_cluster.as_deref(),
+            &self.initial_cluster_token,
+        );
+        let member = member.map_err(|error| Failure::usage(error.message))?;
+        Ok(NodeConfig {
+            data_dir: self.data_dir.clone(),
+            ..member
+        })
+    }
+}
+
+/// Returns the size of the file.
+async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
+    let file = std::path::absolute(file)?;
+    let is_replaceable = file.metadata().map_or(true, |it| it.is_file());
+    let dir = file
+        .parent()
+        .filter(|_| is_replaceable)
+        .ok_or("it is no ordinary file; name one")?;
+    let mut part = tempfile::NamedTempFile::with_prefix_in("saving-", dir)?;
+    let open = async |channel| api::maintenance(channel).snapshot(SnapshotRequest {}).await;
+    let (mut stream, _channel) = client.open("not saved", open).await?;
+    let broken = |status| client.refusal("not saved", &status);
+    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    loop {
+        let piece = tokio::select! {
+            piece = stream.message() => piece.map_err(broken)?,
+            _ = &mut interrupt => return Err("not saved: interrupted".into()),
+        };
+        let Some(piece) = piece else { break };
+        part.write_all(&piece.blob)?;
+    }
+    part.as_file().sync_all()?;
+    Snapshot::open(part.path(), true)?;
+    let saved = part.persist(&file)?;
+    File::open(dir)?.sync_all()?;
+    Ok(saved.metadata()?.len())
+}

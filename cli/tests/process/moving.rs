@@ -1,0 +1,122 @@
+//! Data moves to another cluster, and a member to other sockets. `cargo xtask compat moving` does
+//! the first from a real etcd.
+
+use super::harness::{Cluster, http, wait_for, wait_serving};
+use super::shell::run;
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+
+#[test]
+fn a_restored_cluster_takes_nothing_from_a_member_of_the_old_one() {
+    let mut cluster = Cluster::start();
+    run(
+        &cluster,
+        "quorate put a saved; quorate snapshot save backup; quorate put a later",
+    );
+    let restore = |cluster: &mut Cluster, slot| {
+        cluster.kill(slot);
+        let flags = cluster.identity(slot).join(" ");
+        run(
+            cluster,
+            &format!("rm -r m{slot}; quorate snapshot restore backup {flags}"),
+        );
+        cluster.spawn(slot);
+    };
+    restore(&mut cluster, 0);
+    restore(&mut cluster, 1);
+    cluster.wait_ready(&[0, 1]);
+    assert!(run(&cluster, "quorate put b new; quorate get a").contains("saved"));
+    assert!(run(&cluster, "! quorate watch a --rev 4 2>&1").contains("compacted"));
+    restore(&mut cluster, 2);
+    cluster.wait_ready(&[2]);
+    assert_eq!(
+        run(&cluster, "quorate hashkv")
+            .matches("1000000003")
+            .count(),
+        3
+    );
+}
+
+#[test]
+fn the_last_member_gives_a_snapshot_and_goes_on_alone_when_forced() {
+    let mut cluster = Cluster::start();
+    run(&cluster, "quorate put a kept");
+    cluster.kill(1);
+    cluster.kill(2);
+    let saved = run(
+        &cluster,
+        "quorate snapshot save backup; quorate snapshot status backup -o json",
+    );
+    assert!(saved.contains(r#""keys":1"#), "{saved}");
+    cluster.kill(0);
+    cluster.spawn_with(0, &["--force-new-cluster".to_owned()]);
+    cluster.wait_ready(&[0]);
+    assert!(run(&cluster, "quorate put b new; quorate get a").contains("kept"));
+}
+
+#[test]
+fn a_migration_is_stopped_and_repeated_and_destroys_no_strangers_key() {
+    let (old, new) = (Cluster::start(), Cluster::start());
+    let migrate = format!("quorate migrate --from 127.0.0.1:{}", old.port(0));
+    let refused = || run(&new, &format!("! {migrate} --finish 2>&1"));
+    run(&old, "quorate put a 1; quorate put b 1; quorate put z 1");
+    let unwrapped = migrate.replace("quorate", r#""$0""#);
+    run(
+        &new,
+        &format!("mkfifo said; {unwrapped} >said & read -r copied <said; kill -9 $! || true; wait"),
+    );
+    run(
+        &old,
+        "quorate del a; quorate del z; quorate put b 2 --lease $(quorate lease grant 600)",
+    );
+    run(&new, "quorate put mine 1");
+    assert!(refused().contains(r#"key "mine""#));
+    run(&new, &format!("quorate del mine; {migrate} --finish"));
+    let all = "quorate get '' --prefix; quorate lease list";
+    assert_eq!(run(&new, all), run(&old, all));
+    assert!(refused().contains("the target is in use"));
+}
+
+#[test]
+fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
+    let mut cluster = Cluster::start();
+    let (socket, port) = (cluster.dir.path().join("socket"), cluster.port(0));
+    // The second start finds the socket that the first has left.
+    for _ in 0..2 {
+        cluster.kill(0);
+        cluster.spawn_with(
+            0,
+            &[format!("--listen-client-urls=unix://{}", socket.display())],
+        );
+        wait_for("the socket", || UnixStream::connect(&socket).is_ok());
+        let mut stream = UnixStream::connect(&socket).unwrap();
+        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").unwrap();
+        assert!(
+            std::io::read_to_string(stream)
+                .unwrap()
+                .contains("etcdserver")
+        );
+    }
+    cluster.kill(0);
+    cluster.spawn_with(
+        0,
+        &[format!(
+            "--listen-client-http-urls=http://127.0.0.1:{}",
+            port + 5
+        )],
+    );
+    wait_serving(port + 5);
+    assert!(
+        http(port, "GET", "/version", "")
+            .unwrap()
+            .1
+            .contains("gRPC only")
+    );
+    run(
+        &cluster,
+        &format!("quorate status --endpoints 127.0.0.1:{port}"),
+    );
+    wait_for("the line that etcd's harnesses wait for", || {
+        cluster.log(0).contains("ready to serve client requests")
+    });
+}
