@@ -118,6 +118,29 @@ impl Cluster {
         Ok(())
     }
 
+    /// Replaces the data of these members of Quorate by a snapshot, with its revisions.
+    pub fn restore(&mut self, file: &str) -> Result<()> {
+        (0..3).try_for_each(|slot| self.kill(slot))?;
+        for slot in 0..3 {
+            let data = self.dir.join(format!("m{slot}"));
+            std::fs::remove_dir_all(&data)?;
+            let peer_port = self.client_port(slot) + 1;
+            let args = [
+                "snapshot",
+                "restore",
+                file,
+                "--bump-revision=0",
+                &format!("--name=m{slot}"),
+                &format!("--data-dir={}", data.display()),
+                &format!("--initial-cluster={}", self.first_members()),
+                &format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer_port}"),
+            ];
+            shell::output(&self.server.program.to_string_lossy(), &args)?;
+            self.members[usize::from(slot)] = self.spawn(slot, &self.first_members(), "new")?;
+        }
+        self.wait_healthy()
+    }
+
     /// Starts the fourth member, `m3`, which must have been added to the membership before:
     /// `initial_cluster` is all of it.
     pub fn start_fourth(&mut self, initial_cluster: &str) -> Result<()> {

@@ -6,6 +6,7 @@ mod checks;
 mod cluster;
 mod compat;
 mod faults;
+mod foreign;
 mod kube;
 mod nightly;
 mod planted;
@@ -52,6 +53,8 @@ enum Command {
     Faults(faults::Options),
     /// Sends the same generated requests to Quorate and to real etcd, and compares the answers.
     Differential(compat::differential::Options),
+    /// Runs tooz's tests, and Patroni with PostgreSQL under faults, on three members (needs Debian).
+    Foreign(foreign::Options),
     /// Compares etcdctl's output on Quorate with its output on real etcd (needs Go).
     Compat {
         /// Only the scripts whose name contains this.
@@ -100,6 +103,7 @@ fn main() -> ExitCode {
         Command::Faults(options) => faults::run(&options),
         Command::Compat { script } => compat::run(&script),
         Command::Differential(options) => compat::differential::run(&options),
+        Command::Foreign(options) => foreign::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Image(OfKubeBench { args }) => Err(kube::exec("image", &args)),
         Command::Kube(OfKubeBench { args }) => Err(kube::exec("kube", &args)),

@@ -1,6 +1,6 @@
 //! What is too long for every change: run it before an issue is called done.
 
-use crate::{bench, checks, compat, faults, kube, planted};
+use crate::{bench, checks, compat, faults, foreign, kube, planted};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_tools::shell;
@@ -26,6 +26,8 @@ pub enum Part {
     Faults,
     /// 200,000 generated requests to Quorate and to etcd.
     Differential,
+    /// tooz, and Patroni under 100 faults.
+    Foreign,
     /// The comparison with etcd, and the long scenarios on Kubernetes.
     Kube,
     /// Long tests of real processes.
@@ -66,6 +68,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::MoreNodes => simulate("--nodes --start 50001 --seeds 50000 --marks-min 100"),
         Part::Planted => checks::simulate_planted(&["--planted", "all", "--seeds", "20000"]),
         Part::Scenarios => planted::prove_scenarios(),
+        Part::Foreign => foreign::run(&foreign::Options { faults: 100, seed: 1 }),
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
         Part::Processes => processes(),

@@ -8,6 +8,7 @@ pub mod differential;
 mod gateway;
 mod generated;
 mod mask;
+mod moving;
 mod player;
 mod rest;
 mod script;
@@ -96,6 +97,9 @@ fn compare(
                 println!("{name}: etcdctl {line}\n--- etcd\n{theirs}--- quorate\n{ours}");
             }
         }
+    }
+    if "moving".contains(filter) {
+        commands += moving::run(etcdctl, [etcd, quorate], dir, BASE_PORT)?;
     }
     Ok((commands, different))
 }

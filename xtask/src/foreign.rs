@@ -1,0 +1,49 @@
+//! `cargo xtask foreign`: OpenStack's tooz and Patroni, unchanged, on three members. The trials are
+//! in `xtask/foreign`, in the language of those two.
+
+use crate::cluster;
+use anyhow::{Context, Result};
+use quorate_tools::shell;
+use std::path::Path;
+
+/// The system's own, which the user that PostgreSQL runs as can read.
+const PYTHON: &str = "/usr/bin/python3";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Faults under Patroni; half of them with TLS and users.
+    #[arg(long, default_value_t = 100)]
+    pub faults: u32,
+    /// Decides their order.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let program = cluster::quorate()?.program;
+    let has_venv = shell::output(PYTHON, &["-c", "import ensurepip"]).is_ok();
+    if !has_venv || !Path::new("/usr/share/postgresql-common/init.d-functions").exists() {
+        let install = ["install", "-y", "-qq", "postgresql", "python3-venv", "openssl"];
+        shell::run("apt-get", &["update", "-qq"])
+            .and_then(|()| shell::run_with("apt-get", &install, &[("DEBIAN_FRONTEND", "noninteractive")]))
+            .context("install Debian's postgresql and python3-venv")?;
+    }
+    let venv = std::env::temp_dir().join(format!("quorate-venv-{}", std::process::id()));
+    let tried = try_all(&venv.to_string_lossy(), &program.to_string_lossy(), options);
+    let _ = std::fs::remove_dir_all(venv);
+    tried
+}
+
+fn try_all(venv: &str, program: &str, options: &Options) -> Result<()> {
+    let python = format!("{venv}/bin/python");
+    shell::run(PYTHON, &["-m", "venv", venv])?;
+    shell::run(&python, &["-m", "pip", "install", "-qr", "xtask/foreign/requirements.txt"])?;
+    let (faults, seed) = (options.faults.div_ceil(2).to_string(), options.seed.to_string());
+    let trial = |what| shell::run(&python, &["-B", "xtask/foreign/main.py", program, what, &faults, &seed]);
+    trial("tooz")?;
+    // They mostly wait, so both run at once.
+    std::thread::scope(|scope| {
+        let secure = scope.spawn(|| trial("secure"));
+        trial("plain").and(secure.join().expect("it only waits for a process"))
+    })
+}
