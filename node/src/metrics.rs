@@ -121,6 +121,9 @@ families! {
             "Deletions of intervals seen by this member.";
         pub leases_renewed: counter "etcd_debugging_lease_renewed_total"
             "Keep-alives that this member has answered.";
+        pub alarms: gauge_vec "etcd_debugging_server_alarms" ["server_id", "alarm_type"]
+            "1 for each alarm that is raised.";
+        pub auth_revision: gauge "etcd_debugging_auth_revision" "Counts changes of users and roles.";
         pub watch_streams: gauge "etcd_debugging_mvcc_watch_stream_total" "Open watch streams.";
         pub watchers: gauge "etcd_debugging_mvcc_watcher_total" "Watchers on all streams.";
         pub slow_watchers: gauge "etcd_debugging_mvcc_slow_watcher_total"

@@ -63,12 +63,14 @@ impl Lone {
             ..config
         })
         .await;
+        Self::of(node, data).await
+    }
+
+    /// Connects, once the node has a leader.
+    pub async fn of(node: Node, data: TempDir) -> Self {
         let client = node.client(Caller::NODE);
-        client
-            .call(Terms::default())
-            .member_list(true)
-            .await
-            .expect("it elects itself");
+        let call = client.call(Terms::default());
+        until("a leader", async || call.member_list(true).await.is_ok()).await;
         let endpoint = Endpoint::from_shared(format!("http://{}", node.client_addrs()[0]));
         let channel = endpoint
             .expect("an address")

@@ -1,6 +1,7 @@
 //! Tests of the node through its public door, in one binary.
 
 mod auth;
+mod auth_matrix;
 mod auto_compaction;
 mod embedded;
 mod kv_large_delete;

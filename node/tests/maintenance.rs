@@ -35,6 +35,8 @@ async fn a_full_quota_stops_all_but_deletions_until_it_is_disarmed() {
     );
     assert_eq!(refusal(&lone, "kv/put"), full);
     assert_eq!(refusal(&lone, "lease/grant"), full);
+    let series = r#"etcd_debugging_server_alarms{alarm_type="NOSPACE",server_id="1"}"#;
+    assert_eq!(lone.metric(series), 1);
     assert_eq!(refusal(&lone, "kv/deleterange"), Value::Null);
     assert!(
         lone.http("GET /health HTTP/1.0", "")
@@ -66,7 +68,10 @@ async fn a_corrupt_cluster_is_read_and_not_changed() {
         );
     }
     assert_eq!(refusal(&lone, "kv/range"), Value::Null);
-    assert!(lone.http("GET /readyz/data_corruption HTTP/1.0", "").contains("CORRUPT"));
+    assert!(
+        lone.http("GET /readyz/data_corruption HTTP/1.0", "")
+            .contains("CORRUPT")
+    );
 }
 
 async fn save(lone: &Lone) -> PathBuf {

@@ -23,9 +23,22 @@ pub fn run(options: &Options) -> Result<()> {
     let program = cluster::quorate()?.program;
     let has_venv = shell::output(PYTHON, &["-c", "import ensurepip"]).is_ok();
     if !has_venv || !Path::new("/usr/share/postgresql-common/init.d-functions").exists() {
-        let install = ["install", "-y", "-qq", "postgresql", "python3-venv", "openssl"];
+        let install = [
+            "install",
+            "-y",
+            "-qq",
+            "postgresql",
+            "python3-venv",
+            "openssl",
+        ];
         shell::run("apt-get", &["update", "-qq"])
-            .and_then(|()| shell::run_with("apt-get", &install, &[("DEBIAN_FRONTEND", "noninteractive")]))
+            .and_then(|()| {
+                shell::run_with(
+                    "apt-get",
+                    &install,
+                    &[("DEBIAN_FRONTEND", "noninteractive")],
+                )
+            })
             .context("install Debian's postgresql and python3-venv")?;
     }
     let venv = std::env::temp_dir().join(format!("quorate-venv-{}", std::process::id()));
@@ -37,9 +50,26 @@ pub fn run(options: &Options) -> Result<()> {
 fn try_all(venv: &str, program: &str, options: &Options) -> Result<()> {
     let python = format!("{venv}/bin/python");
     shell::run(PYTHON, &["-m", "venv", venv])?;
-    shell::run(&python, &["-m", "pip", "install", "-qr", "xtask/foreign/requirements.txt"])?;
-    let (faults, seed) = (options.faults.div_ceil(2).to_string(), options.seed.to_string());
-    let trial = |what| shell::run(&python, &["-B", "xtask/foreign/main.py", program, what, &faults, &seed]);
+    shell::run(
+        &python,
+        &[
+            "-m",
+            "pip",
+            "install",
+            "-qr",
+            "xtask/foreign/requirements.txt",
+        ],
+    )?;
+    let (faults, seed) = (
+        options.faults.div_ceil(2).to_string(),
+        options.seed.to_string(),
+    );
+    let trial = |what| {
+        shell::run(
+            &python,
+            &["-B", "xtask/foreign/main.py", program, what, &faults, &seed],
+        )
+    };
     trial("tooz")?;
     // They mostly wait, so both run at once.
     std::thread::scope(|scope| {

@@ -53,7 +53,7 @@ enum Command {
     Faults(faults::Options),
     /// Sends the same generated requests to Quorate and to real etcd, and compares the answers.
     Differential(compat::differential::Options),
-    /// Runs tooz's tests, and Patroni with PostgreSQL under faults, on three members (needs Debian).
+    /// Runs tooz's tests, and Patroni with PostgreSQL under faults (needs Debian).
     Foreign(foreign::Options),
     /// Compares etcdctl's output on Quorate with its output on real etcd (needs Go).
     Compat {

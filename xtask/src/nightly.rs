@@ -68,7 +68,10 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::MoreNodes => simulate("--nodes --start 50001 --seeds 50000 --marks-min 100"),
         Part::Planted => checks::simulate_planted(&["--planted", "all", "--seeds", "20000"]),
         Part::Scenarios => planted::prove_scenarios(),
-        Part::Foreign => foreign::run(&foreign::Options { faults: 100, seed: 1 }),
+        Part::Foreign => foreign::run(&foreign::Options {
+            faults: 100,
+            seed: 1,
+        }),
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
         Part::Processes => processes(),

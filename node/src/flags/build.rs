@@ -1,7 +1,8 @@
 //! From checked syntax to a [`NodeConfig`]: etcd's static flags.
 
+use super::error::UsageError;
 use super::read::Raw;
-use super::{CalledAs, LogConfig, LogOutput, UsageError, hot, tls, tokens, urls};
+use super::{CalledAs, LogConfig, LogOutput, hot, tls, tokens, urls};
 use crate::config::{InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start};
 use std::path::PathBuf;
 

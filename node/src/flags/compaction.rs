@@ -3,7 +3,7 @@
 //! A retention means what its mode says: time, a bare number counting hours, or revisions. Time is
 //! written as in Go.
 
-use super::UsageError;
+use super::error::UsageError;
 use super::read::Raw;
 use crate::config::AutoCompaction;
 

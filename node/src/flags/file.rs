@@ -1,6 +1,6 @@
 //! etcd's `--config-file`, turned into the arguments that it stands for.
 
-use super::UsageError;
+use super::error::UsageError;
 use super::table::{Kind, flags};
 use serde_json::{Map, Value};
 use std::io::Read;

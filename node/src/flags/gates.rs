@@ -1,6 +1,6 @@
 //! `--feature-gates`, which installers such as kubeadm always pass. None switches anything here.
 
-use super::UsageError;
+use super::error::UsageError;
 
 /// Each gate of etcd with what is done instead; `None` for one that may only be off.
 const GATES: &[(&str, Option<&str>)] = &[

@@ -1,7 +1,7 @@
 //! The flags that take effect while a node runs, from the command line and from a file over it.
 
-use super::UsageError;
 use super::compaction::auto_compaction;
+use super::error::UsageError;
 use super::read::Raw;
 use crate::config::{HotSettings, QUOTA_BYTES_DEFAULT};
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@
 
 mod build;
 mod compaction;
+mod error;
 mod file;
 mod gates;
 mod help;
@@ -22,6 +23,7 @@ use crate::config::NodeConfig;
 use std::collections::BTreeMap;
 
 pub use build::initial_member;
+pub use error::UsageError;
 pub(crate) use hot::hot_over;
 pub use settings::check_settings;
 
@@ -68,32 +70,6 @@ pub enum LogOutput {
     Stdout,
     /// Appended to a file.
     File(std::path::PathBuf),
-}
-
-/// Why a command line was refused. The text names the input and the remedy.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct UsageError {
-    /// What is wrong, with which input, and what to do.
-    pub message: String,
-    /// 2 for a flag that does not exist, 1 for values that do not fit, as etcd does.
-    pub exit_code: u8,
-}
-
-impl UsageError {
-    fn unknown(message: String) -> Self {
-        Self {
-            message,
-            exit_code: 2,
-        }
-    }
-
-    fn invalid(message: String) -> Self {
-        Self {
-            message,
-            exit_code: 1,
-        }
-    }
 }
 
 /// Reads the arguments after the program's name (and after `node`), and the environment.

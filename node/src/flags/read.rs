@@ -3,7 +3,7 @@
 //! Follows Go's flag syntax, which etcd uses: one or two dashes, `--flag=value` or `--flag value`,
 //! a boolean without a value is true. The same option as flag and as variable is an error.
 
-use super::UsageError;
+use super::error::UsageError;
 use super::table::{Flag, Kind, Mark, flags};
 use std::collections::BTreeMap;
 

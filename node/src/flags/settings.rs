@@ -1,6 +1,7 @@
 //! Settings that somebody else will give to a managed node, checked before any node starts.
 
-use super::{CalledAs, Request, UsageError, parse};
+use super::error::UsageError;
+use super::{CalledAs, Request, parse};
 use std::collections::BTreeMap;
 
 /// What whoever manages a node gives it, beside addresses, files and identity.

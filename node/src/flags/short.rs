@@ -6,8 +6,9 @@
 //! by etcd's rule, so that nothing has to be agreed on.
 
 use super::build::{metrics, name, with_limits};
+use super::error::UsageError;
 use super::read::Raw;
-use super::{UsageError, urls};
+use super::urls;
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -5,8 +5,9 @@
 //! lets clients without TLS in as well, said and not guessed; etcd's one exception is
 //! [`drop_unused_peer_files`]. No file is opened here.
 
+use super::error::UsageError;
 use super::read::Raw;
-use super::{UsageError, urls};
+use super::urls;
 use crate::tls::{Allowed, Callers, CipherSuite, PortTls, Settings, Version, cipher_suite};
 use std::path::PathBuf;
 

@@ -1,7 +1,7 @@
 //! `--auth-token`. No key file is opened here.
 
-use super::UsageError;
 use super::compaction::duration_ms;
+use super::error::UsageError;
 use crate::config::{JwtSettings, Tokens};
 use crate::jwt::Method;
 

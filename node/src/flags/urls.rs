@@ -1,6 +1,6 @@
 //! URLs of listeners and members: checked text, and addresses to listen on.
 
-use super::UsageError;
+use super::error::UsageError;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use quorate_api::host::is_host;
 use std::net::{SocketAddr, ToSocketAddrs};

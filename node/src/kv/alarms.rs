@@ -1,13 +1,7 @@
 //! Alarms: while one is raised, every member refuses some kinds of write.
 
-use super::command::{Op, OpKind};
-use super::error::Error;
-use super::quota;
 use crate::codec::codec;
 use std::collections::BTreeSet;
-
-/// Far more than a cluster has members. Any member ID may be named, and every write looks at them.
-const ALARMS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
@@ -43,20 +37,5 @@ pub(super) fn set(alarms: &mut BTreeSet<Alarm>, alarm: Alarm, raised: bool) -> b
         !alarms.insert(alarm)
     } else {
         alarms.remove(&alarm)
-    }
-}
-
-/// Refuses what the gravest alarm forbids.
-pub(super) fn check(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Error> {
-    let Some(gravest) = alarms.last() else {
-        return Ok(());
-    };
-    match (gravest.kind, op) {
-        (_, Op::Alarm { raised: true, .. }) if alarms.len() >= ALARMS_MAX => Err(Error::NoSpace),
-        (AlarmKind::NoSpace, _) if quota::cost(op) > 0 => Err(Error::NoSpace),
-        (AlarmKind::Corrupt, _) if !matches!(op.kind(), OpKind::Internal | OpKind::Member) => {
-            Err(Error::Corrupt)
-        }
-        _ => Ok(()),
     }
 }

@@ -7,8 +7,9 @@ use super::reader::Reader;
 use super::types::{KeyValue, LeaseId};
 use crate::codec::{Codec, encoded};
 use crate::env::Disk;
+use crate::storage::archive::Archive;
 use crate::storage::revision_log::{
-    self, AppliedMark, Archive, MetaKind, Options, Record, RevisionLog, Snapshotter,
+    self, AppliedMark, MetaKind, Options, Record, RevisionLog, Snapshotter,
 };
 use quorate_raft::{LogIndex, SnapshotMeta};
 use std::sync::Arc;

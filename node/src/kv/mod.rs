@@ -44,7 +44,7 @@ mod weigh;
 mod tests;
 
 pub use crate::caller::{Caller, Identity};
-pub use crate::storage::revision_log::Archive;
+pub use crate::storage::archive::Archive;
 pub use access::Access;
 pub use alarms::{Alarm, AlarmKind};
 pub use backup::{Import, Imported};

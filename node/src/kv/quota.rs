@@ -1,11 +1,15 @@
-//! What a request costs against the backend quota, in etcd's units.
+//! What a request costs against the backend quota, in etcd's units, and what alarms forbid.
 
-use super::command::Op;
+use super::alarms::{Alarm, AlarmKind};
+use super::command::{Op, OpKind};
 use super::error::Error;
 use super::leases::LeaseOp;
 use super::types::{Put, Txn, TxnOp};
 use crate::storage::revision_log::Sizes;
+use std::collections::BTreeSet;
 
+/// Far more than a cluster has members. Any member ID may be named, and every write looks at them.
+const ALARMS_MAX: usize = 256;
 /// Charged for every put beside its key and value, in bytes.
 const PUT_OVERHEAD_BYTES: u64 = 256;
 pub const LEASE_BYTES: u64 = 64;
@@ -61,4 +65,19 @@ pub fn txn_cost(txn: &Txn) -> u64 {
             .sum::<u64>()
     };
     branch(&txn.success).max(branch(&txn.failure))
+}
+
+/// Refuses what the gravest alarm forbids.
+pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Error> {
+    let Some(gravest) = alarms.last() else {
+        return Ok(());
+    };
+    match (gravest.kind, op) {
+        (_, Op::Alarm { raised: true, .. }) if alarms.len() >= ALARMS_MAX => Err(Error::NoSpace),
+        (AlarmKind::NoSpace, _) if cost(op) > 0 => Err(Error::NoSpace),
+        (AlarmKind::Corrupt, _) if !matches!(op.kind(), OpKind::Internal | OpKind::Member) => {
+            Err(Error::Corrupt)
+        }
+        _ => Ok(()),
+    }
 }

@@ -17,6 +17,7 @@ use super::error::{Error, Fatal};
 use super::leases::Lease;
 use super::membership::Members;
 use super::provenance::{Authors, Made};
+use super::quota::check_alarms;
 use super::range::Found;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
@@ -270,7 +271,7 @@ impl Store {
                 Access::of(&command.op),
             )?;
         }
-        alarms::check(&self.shared.state.read().alarms, &command.op)?;
+        check_alarms(&self.shared.state.read().alarms, &command.op)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
             Op::Alarm { alarm, raised } => {

@@ -99,8 +99,11 @@ async fn routed(
         "/status" => ("/status", get(head, || Ok(info::status(context)))),
         "/metrics" => ("/metrics", get(head, || Ok(info::metrics(context)))),
         "/openapi.json" => {
-            let document = || Ok(reply::json(StatusCode::OK, &openapi::document(context)));
-            ("/openapi.json", get(head, document))
+            let document = openapi::document(&context.methods, context.config.gateway);
+            (
+                "/openapi.json",
+                get(head, || Ok(reply::json(StatusCode::OK, &document))),
+            )
         }
         "/key" | "/key/" => ("/key", list(call, head).await),
         _ if path == "/livez" || path.starts_with("/livez/") => {

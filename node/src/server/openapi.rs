@@ -1,7 +1,7 @@
 //! `/openapi.json`: the plain routes from the table here, which a test holds against the router,
 //! and the gateway from the table of methods and their descriptors.
 
-use super::context::Context;
+use super::methods::Methods;
 use prost_reflect::{Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
@@ -47,7 +47,7 @@ fn type_of(name: &str) -> Value {
     }
 }
 
-pub(super) fn document(context: &Context) -> Value {
+pub(super) fn document(methods: &Methods, has_gateway: bool) -> Value {
     let (mut paths, mut schemas) = (json!({}), Map::new());
     for [name, fields] in OBJECTS {
         let fields = fields.split(' ').map(|it| (it.to_owned(), type_of(it)));
@@ -68,11 +68,7 @@ pub(super) fn document(context: &Context) -> Value {
             paths[path][method]["requestBody"] = body("One of the two", &reference("Value"));
         }
     }
-    for method in context
-        .methods
-        .in_gateway()
-        .filter(|_| context.config.gateway)
-    {
+    for method in methods.in_gateway().filter(|_| has_gateway) {
         let Some(described) = method.descriptor() else {
             continue;
         };

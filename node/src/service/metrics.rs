@@ -9,6 +9,15 @@ impl Service {
         picture(self, &self.standing());
         volume(self);
         let of = &self.metrics.server;
+        of.alarms.reset();
+        for alarm in self.alarms() {
+            of.alarms
+                .with_label_values(&[&*hex(alarm.member), alarm.kind.name()])
+                .set(1);
+        }
+        if let Some(reader) = self.handle.reader() {
+            of.auth_revision.set(signed(reader.auth().status.revision));
+        }
         let gauges = [
             &of.watch_streams,
             &of.watchers,

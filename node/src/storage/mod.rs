@@ -3,6 +3,7 @@
 //! Everything goes through [`crate::env::Disk`]. Must not know: the network, what commands mean.
 //! The bytes are described in `docs/on-disk-format.md`.
 
+pub mod archive;
 mod error;
 mod identity;
 pub mod inspect;

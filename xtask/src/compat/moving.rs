@@ -29,98 +29,109 @@ const USERS: [&str; 8] = [
     "auth enable",
 ];
 
+struct Move<'a> {
+    etcdctl: &'a Path,
+    old: Cluster,
+    new: Cluster,
+    compared: usize,
+}
+
 /// Returns how many commands were compared.
 pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: moving");
-    let old = Cluster::start(etcd, &dir.join("old"), port)?;
-    let mut new = Cluster::start(quorate, &dir.join("new"), port + 50)?;
-    let ask = |cluster: &Cluster, line: &str| {
-        let line = format!(
-            "{line} --command-timeout=20s --endpoints={}",
-            cluster.endpoint(0)
-        );
-        let printed = shell::output(&etcdctl.to_string_lossy(), &Vec::from_iter(line.split(' ')))?;
-        let is_own = |line: &&str| {
-            ["ClusterID", "MemberID", "RaftTerm"]
-                .iter()
-                .any(|it| line.contains(it))
-        };
-        anyhow::Ok(
-            printed
-                .lines()
-                .filter(|line| !is_own(line))
-                .collect::<Vec<_>>()
-                .join("\n"),
-        )
+    let mut moving = Move {
+        etcdctl,
+        old: Cluster::start(etcd, &dir.join("old"), port)?,
+        new: Cluster::start(quorate, &dir.join("new"), port + 50)?,
+        compared: 0,
     };
-    let compare = |new: &Cluster, lines: &[&str]| {
+    moving.migrate(&quorate.program.to_string_lossy())?;
+    moving.restore(&dir.join("snapshot").to_string_lossy())?;
+    Ok(moving.compared)
+}
+
+impl Move<'_> {
+    fn migrate(&mut self, quorate: &str) -> Result<()> {
+        (0..30).try_for_each(|n| self.write(n))?;
+        let granted = self.ask(&self.old, "lease grant 3600")?;
+        let lease = granted.split(' ').nth(1).context("no ID")?;
+        self.ask(&self.old, &format!("put leased v --lease {lease}"))?;
+        let (from, to) = (self.old.endpoints(), self.new.endpoints());
+        let migrate = [
+            "migrate",
+            "--timeout=20s",
+            "--from",
+            &from,
+            "--endpoints",
+            &to,
+        ];
+        follow(
+            Command::new(quorate).args(migrate),
+            "equal at revision 43",
+            || {
+                (30..40).try_for_each(|n| self.write(n))?;
+                self.ask(&self.old, "del k/2 --prefix").map(drop)
+            },
+        )?;
+        self.compare(&VALUES[..1])?;
+        shell::output(quorate, &[&migrate[..], &["--finish"]].concat())?;
+        self.compare(&VALUES)
+    }
+
+    fn restore(&mut self, file: &str) -> Result<()> {
+        for line in ["compact 30 --physical"].iter().chain(&USERS) {
+            self.ask(&self.old, line)?;
+        }
+        // First etcd's file, then ours of the same state.
+        for is_ours in [false, true] {
+            let source = if is_ours { &self.new } else { &self.old };
+            self.ask(source, &format!("snapshot save {file} --user root:r"))?;
+            self.new.restore(file)?;
+            self.compare(&HISTORY_AND_USERS)?;
+            for refused in ["put k/1 v --user ada:a", "get k/1 --rev 29 --user root:r"] {
+                ensure!(
+                    self.ask(&self.new, refused).is_err(),
+                    "etcdctl {refused} succeeds"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Values of up to several pages, so that etcd's tree has branches and overflows.
+    fn write(&self, n: usize) -> Result<()> {
+        let put = format!("put k/{} {n}{}", n % 25, "x".repeat(n * 300));
+        self.ask(&self.old, &put).map(drop)
+    }
+
+    fn compare(&mut self, lines: &[&str]) -> Result<()> {
         for line in lines {
-            let (theirs, ours) = (ask(&old, line)?, ask(new, line)?);
+            let (theirs, ours) = (self.ask(&self.old, line)?, self.ask(&self.new, line)?);
             ensure!(
                 theirs == ours,
                 "etcdctl {line}\n--- etcd\n{theirs:.2000}\n--- quorate\n{ours:.2000}"
             );
+            self.compared += 1;
         }
-        Ok(lines.len())
-    };
-    // Values of up to several pages, so that the tree of the database has branches and overflows.
-    let write = |n: usize| {
-        ask(
-            &old,
-            &format!("put k/{} {n}{}", n % 25, "x".repeat(n * 300)),
-        )
-        .map(drop)
-    };
-    (0..30).try_for_each(write)?;
-    let granted = ask(&old, "lease grant 3600")?;
-    ask(
-        &old,
-        &format!(
-            "put leased v --lease {}",
-            granted.split(' ').nth(1).context("no ID")?
-        ),
-    )?;
-
-    let migrate = [
-        "migrate",
-        "--from",
-        &old.endpoints(),
-        "--endpoints",
-        &new.endpoints(),
-    ];
-    follow(
-        Command::new(&quorate.program).args(migrate),
-        "equal at revision 43",
-        || {
-            (30..40).try_for_each(write)?;
-            ask(&old, "del k/2 --prefix").map(drop)
-        },
-    )?;
-    let mut commands = compare(&new, &VALUES[..1])?;
-    shell::output(
-        &quorate.program.to_string_lossy(),
-        &[&migrate[..], &["--finish"]].concat(),
-    )?;
-    commands += compare(&new, &VALUES)?;
-
-    ask(&old, "compact 30 --physical")?;
-    USERS
-        .iter()
-        .try_for_each(|line| ask(&old, line).map(drop))?;
-    let file = dir.join("snapshot").display().to_string();
-    // First etcd's file, then ours of the same state.
-    for is_ours in [false, true] {
-        ask(
-            if is_ours { &new } else { &old },
-            &format!("snapshot save {file} --user root:r"),
-        )?;
-        new.restore(&file)?;
-        commands += compare(&new, &HISTORY_AND_USERS)?;
-        for refused in ["put k/1 v --user ada:a", "get k/1 --rev 29 --user root:r"] {
-            ensure!(ask(&new, refused).is_err(), "etcdctl {refused} succeeds");
-        }
+        Ok(())
     }
-    Ok(commands)
+
+    /// What etcdctl prints, without what names the cluster.
+    fn ask(&self, cluster: &Cluster, line: &str) -> Result<String> {
+        let line = format!(
+            "{line} --dial-timeout=20s --command-timeout=20s --endpoints={}",
+            cluster.endpoint(0)
+        );
+        let printed = shell::output(
+            &self.etcdctl.to_string_lossy(),
+            &Vec::from_iter(line.split(' ')),
+        )?;
+        let names = ["ClusterID", "MemberID", "RaftTerm"];
+        let lines = printed.split_inclusive('\n');
+        Ok(lines
+            .filter(|line| !names.iter().any(|it| line.contains(it)))
+            .collect())
+    }
 }
 
 /// Runs a migration, writes once it has copied, and kills it when it says `last`.

@@ -16,7 +16,6 @@
 //! | `choose`, `rewrite`, `compact` | rewriting segments without what nobody needs |
 //! | `scrub` | reading sealed segments again, in search of damage |
 //! | `snapshot`, `receive` | the log as chunks: sent, and received |
-//! | `archive` | a snapshot as one file |
 //! | `peek` | one row of a log that is not open |
 //!
 //! May assume: one process per directory (the data directory is locked), a disk whose sync keeps
@@ -24,7 +23,6 @@
 //! Caveat: a single disk block that takes both the end of the last synced batch and, in another
 //! file, the watermark reads as torn; the WAL still covers that batch.
 
-mod archive;
 mod choose;
 mod compact;
 mod flush;
@@ -49,11 +47,10 @@ mod watermark;
 #[cfg(test)]
 mod tests;
 
-pub use archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, Archive, unpack_archive};
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
-pub use receive::SnapshotReceiver;
+pub use receive::{MANIFEST_BYTES_MAX, SnapshotReceiver};
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
 pub use scrub::{Scrubbed, Scrubber};
 pub use seal::CHUNK_BYTES;

@@ -25,7 +25,7 @@ use std::io;
 use std::sync::Arc;
 
 /// Longest manifest of a snapshot that is accepted (F14): enough for 16 TiB.
-pub(super) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
+pub const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 /// The manifest of the snapshot that is arriving, beside its parts.
 const MANIFEST: &str = "SNAPSHOT";
@@ -154,6 +154,19 @@ impl SnapshotReceiver {
         *present = true;
         self.verified = false;
         Ok(Received::Stored)
+    }
+
+    /// Takes all chunks in order and uncompressed; `read` gives the next so many bytes.
+    pub fn write_all(
+        &mut self,
+        mut read: impl FnMut(usize) -> Result<Vec<u8>, Error>,
+    ) -> Result<(), Error> {
+        let mut number = 0;
+        while let Some(place) = self.contents.place(number) {
+            self.write_chunk(self.id, number, &read(1 + place.len)?)?;
+            number += 1;
+        }
+        Ok(())
     }
 
     /// Makes everything durable and reads it all back: every chunk, then every record.

@@ -3,9 +3,7 @@
 //! It ends as etcdctl demands: zeros up to a multiple of 512 bytes, then the SHA-256 of all that.
 //! Must not know: where the file goes, what is made of the log in it.
 
-use super::Options;
-use super::receive::{MANIFEST_BYTES_MAX, SnapshotReceiver};
-use super::snapshot::{self, Contents, Snapshot};
+use super::revision_log::{MANIFEST_BYTES_MAX, Options, Snapshot, SnapshotReceiver};
 use crate::env::Disk;
 use crate::storage::error::Error;
 use bytes::Bytes;
@@ -80,10 +78,7 @@ pub fn unpack_archive(
     };
     let length = crate::codec::u64_at(&read(8)?, 0).min(MANIFEST_BYTES_MAX);
     let manifest = read(length as usize)?;
-    let (contents, id) = (Contents::decode(&manifest)?, snapshot::id_of(&manifest));
     let mut receiver = SnapshotReceiver::begin(disk, dir, &manifest, &mut || Ok(()))?;
-    for (number, place) in (0..).map_while(|number| Some((number, contents.place(number)?))) {
-        receiver.write_chunk(id, number, &read(1 + place.len)?)?;
-    }
+    receiver.write_all(read)?;
     receiver.install(options).map(drop)
 }
