@@ -10,13 +10,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{self as sig, KeyPair, UnparsedPublicKey, VerificationAlgorithm};
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::Path;
 use x509_parser::der_parser::parse_der;
-use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, parse_x509_pem};
 
 const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -145,7 +145,9 @@ impl Jwt {
         let signer = read_key(settings.private_key.as_deref(), |file| {
             Signer::parse(method, file)
         })?;
-        let given = read_key(settings.public_key.as_deref(), parse_public_key)?;
+        let given = read_key(settings.public_key.as_deref(), |file| {
+            parse_public_key(&settings.method, file)
+        })?;
         let own = signer.as_ref().and_then(Signer::public_key);
         if signer.is_some() && given.is_some() && own != given {
             return Err("pub-key does not belong to priv-key; leave it out".to_owned());
@@ -197,7 +199,8 @@ impl Jwt {
         let parse = |part| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
         let (header, claims) = message.split_once('.')?;
         let (header, claims) = (parse(header)?, parse(claims)?);
-        let lifetime = claims["nbf"].as_f64().unwrap_or(0.0)..claims["exp"].as_f64()?;
+        let lifetime =
+            claims.get("nbf").map_or(Some(0.0), Value::as_f64)?..claims["exp"].as_f64()?;
         let credentials = Credentials {
             user: claims["username"].as_str()?.into(),
             revision: Some(claims["revision"].as_u64()?),
@@ -217,18 +220,31 @@ fn read_key<T>(
     std::fs::File::open(path)
         .and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| format!("{path:?} cannot be read: {error}"))?;
-    let unfit = || format!("{path:?} has no key for this sign-method (PEM; RSA from 2048 bits)");
+    let unfit = || {
+        format!(
+            "{path:?} has no key for this sign-method. Make one with the defaults of `openssl genpkey`; \
+         RSA has 2048, 3072 or 4096 bits"
+        )
+    };
     parse(&bytes).map(Some).ok_or_else(unfit)
 }
 
-/// From a certificate, or by itself.
-fn parse_public_key(file: &[u8]) -> Option<Vec<u8>> {
+/// From a certificate, or by itself; only one of the size that the method takes.
+fn parse_public_key(method: &str, file: &[u8]) -> Option<Vec<u8>> {
     let bits = |info: &SubjectPublicKeyInfo<'_>| info.subject_public_key.data.to_vec();
-    if let Ok(der) = CertificateDer::from_pem_slice(file) {
-        return Some(bits(X509Certificate::from_der(&der).ok()?.1.public_key()));
-    }
-    let der = SubjectPublicKeyInfoDer::from_pem_slice(file).ok()?;
-    Some(bits(&SubjectPublicKeyInfo::from_der(&der).ok()?.1))
+    let (_, pem) = parse_x509_pem(file).ok()?;
+    let key = match pem.label.as_str() {
+        "CERTIFICATE" => bits(pem.parse_x509().ok()?.public_key()),
+        "RSA PUBLIC KEY" => pem.contents,
+        _ => bits(&SubjectPublicKeyInfo::from_der(&pem.contents).ok()?.1),
+    };
+    let fits = match method {
+        "EdDSA" => key.len() == 32,
+        "ES256" => key.len() == 65,
+        "ES384" => key.len() == 97,
+        _ => key.len() > 256,
+    };
+    fits.then_some(key)
 }
 
 #[cfg(test)]
@@ -308,6 +324,7 @@ mod tests {
             )
             .is_err()
         );
+        assert!(open("ES384", None, Some(key.public_key_pem())).is_err());
         assert!(open("HS256", None, Some(key.public_key_pem())).is_err());
     }
 }

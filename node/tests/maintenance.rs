@@ -3,10 +3,10 @@
 use crate::auth::post;
 use crate::lone::Lone;
 use quorate_api::{client, etcdserverpb as pb};
-use quorate_node::NodeConfig;
 use quorate_node::config::{InitialMember, InitialState, Start};
 use quorate_node::embed::{Revision, Store};
 use quorate_node::snapshot::Snapshot;
+use quorate_node::{Node, NodeConfig};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -175,4 +175,22 @@ async fn h28_an_alarm_goes_with_its_member() {
     assert_ne!(refusal(&lone, "kv/put"), Value::Null);
     post(&lone, "", "cluster/member/remove", &json!({"ID": id}));
     assert_eq!(refusal(&lone, "kv/put"), Value::Null);
+}
+
+#[tokio::test]
+async fn each_restore_of_one_member_is_another_cluster_with_later_auth() {
+    let lone = Lone::new().await;
+    let (file, mut clusters) = (save(&lone).await, Vec::new());
+    for dir in [(); 2].map(|()| TempDir::new().unwrap()) {
+        let member = member(dir.path());
+        Snapshot::open(&file, true)
+            .unwrap()
+            .restore(&member, 1000)
+            .unwrap();
+        let restored = Lone::of(Node::start(member).unwrap(), dir).await;
+        let status = post(&restored, "", "auth/status", &json!({}));
+        assert_eq!(status["authRevision"], "1001");
+        clusters.push(status["header"]["cluster_id"].clone());
+    }
+    assert_ne!(clusters[0], clusters[1]);
 }

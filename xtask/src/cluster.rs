@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Replaces the data of these members of Quorate by a snapshot, with its revisions.
-    pub fn restore(&mut self, file: &str) -> Result<()> {
+    pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
         (0..3).try_for_each(|slot| self.kill(slot))?;
         for slot in 0..3 {
             let data = self.dir.join(format!("m{slot}"));
@@ -130,6 +130,7 @@ impl Cluster {
                 "restore",
                 file,
                 "--bump-revision=0",
+                &format!("--initial-cluster-token={token}"),
                 &format!("--name=m{slot}"),
                 &format!("--data-dir={}", data.display()),
                 &format!("--initial-cluster={}", self.first_members()),

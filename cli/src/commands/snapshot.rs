@@ -40,6 +40,7 @@ enum SnapshotCommand {
     /// Say what is in a snapshot. Restores it for a moment in $TMPDIR, which needs room for it.
     Status(Source),
     /// Make the data directory of one member of a new cluster; run it for each, with the same file.
+    /// Prints what the file holds, before the revision is raised.
     Restore(RestoreArgs),
 }
 
@@ -68,9 +69,9 @@ struct RestoreArgs {
     /// name=peer-url of every member; without it, this one is alone.
     #[arg(long, value_name = "LIST")]
     initial_cluster: Option<String>,
-    /// Tells clusters apart that are restored from the same file.
-    #[arg(long, value_name = "TEXT", default_value = "etcd-cluster")]
-    initial_cluster_token: String,
+    /// For several members: the same for all of them, and a new one for every restore.
+    #[arg(long, value_name = "TEXT")]
+    initial_cluster_token: Option<String>,
     /// Raise the revision by so much and compact, so that clients that have seen later revisions
     /// read again; 0 keeps revision and history.
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000, value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
@@ -95,6 +96,11 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
             (&args.source, Some((args.member()?, args.bump_revision)))
         }
     };
+    if source.skip_hash_check {
+        eprintln!(
+            "quorate snapshot: etcd's log is not read: unless it was stopped in good order, its last writes are missing."
+        );
+    }
     let summary =
         Snapshot::open(&source.file, !source.skip_hash_check).and_then(|snapshot| match target {
             Some((member, bump)) => snapshot.restore(&member, bump),
@@ -120,7 +126,7 @@ impl RestoreArgs {
             &self.name,
             &self.initial_advertise_peer_urls,
             self.initial_cluster.as_deref(),
-            &self.initial_cluster_token,
+            self.initial_cluster_token.as_deref().unwrap_or_default(),
         );
         let member = member.map_err(|error| Failure::usage(error.message))?;
         Ok(NodeConfig {

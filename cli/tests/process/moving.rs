@@ -7,34 +7,38 @@ use std::io::Write;
 use std::os::unix::net::UnixStream;
 
 #[test]
-fn a_restored_cluster_takes_nothing_from_a_member_of_the_old_one() {
+fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
     let mut cluster = Cluster::start();
     run(
         &cluster,
         "quorate put a saved; quorate snapshot save backup; quorate put a later",
     );
-    let restore = |cluster: &mut Cluster, slot| {
+    let restore = |cluster: &mut Cluster, slot, token| {
         cluster.kill(slot);
         let flags = cluster.identity(slot).join(" ");
+        let restore = format!("quorate snapshot restore backup {flags}");
+        assert!(run(cluster, &format!("rm -r m{slot}; ! {restore} 2>&1")).contains("never used"));
         run(
             cluster,
-            &format!("rm -r m{slot}; quorate snapshot restore backup {flags}"),
+            &format!("{restore} --initial-cluster-token={token}"),
         );
         cluster.spawn(slot);
     };
-    restore(&mut cluster, 0);
-    restore(&mut cluster, 1);
-    cluster.wait_ready(&[0, 1]);
-    assert!(run(&cluster, "quorate put b new; quorate get a").contains("saved"));
-    assert!(run(&cluster, "! quorate watch a --rev 4 2>&1").contains("compacted"));
-    restore(&mut cluster, 2);
-    cluster.wait_ready(&[2]);
-    assert_eq!(
-        run(&cluster, "quorate hashkv")
-            .matches("1000000003")
-            .count(),
-        3
-    );
+    for token in ["first", "second"] {
+        restore(&mut cluster, 0, token);
+        restore(&mut cluster, 1, token);
+        cluster.wait_ready(&[0, 1]);
+        assert!(run(&cluster, "quorate put b new; quorate get a").contains("saved"));
+        assert!(run(&cluster, "! quorate watch a --rev 4 2>&1").contains("compacted"));
+        restore(&mut cluster, 2, token);
+        cluster.wait_ready(&[2]);
+        assert_eq!(
+            run(&cluster, "quorate hashkv")
+                .matches("1000000003")
+                .count(),
+            3
+        );
+    }
 }
 
 #[test]
@@ -59,12 +63,10 @@ fn a_migration_is_stopped_and_repeated_and_destroys_no_strangers_key() {
     let (old, new) = (Cluster::start(), Cluster::start());
     let migrate = format!("quorate migrate --from 127.0.0.1:{}", old.port(0));
     let refused = || run(&new, &format!("! {migrate} --finish 2>&1"));
+    let itself = run(&new, "! quorate migrate --from $QUORATE_ENDPOINTS 2>&1");
+    assert!(itself.contains("the target itself"), "{itself}");
     run(&old, "quorate put a 1; quorate put b 1; quorate put z 1");
-    let unwrapped = migrate.replace("quorate", r#""$0""#);
-    run(
-        &new,
-        &format!("mkfifo said; {unwrapped} >said & read -r copied <said; kill -9 $! || true; wait"),
-    );
+    copy_and_kill(&old, &new);
     run(
         &old,
         "quorate del a; quorate del z; quorate put b 2 --lease $(quorate lease grant 600)",
@@ -119,4 +121,34 @@ fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
     wait_for("the line that etcd's harnesses wait for", || {
         cluster.log(0).contains("ready to serve client requests")
     });
+}
+
+#[test]
+fn a_copy_is_not_emptied_because_its_source_has_lost_its_data() {
+    let (mut old, new) = (Cluster::start(), Cluster::start());
+    run(&old, "quorate put a precious");
+    copy_and_kill(&old, &new);
+    (0..3).for_each(|slot| old.kill(slot));
+    run(&old, "rm -r m0 m1 m2");
+    (0..3).for_each(|slot| old.spawn(slot));
+    let refused = run(
+        &new,
+        &format!(
+            "! quorate migrate --from 127.0.0.1:{} --finish 2>&1",
+            old.port(0)
+        ),
+    );
+    assert!(refused.contains("has gone back"), "{refused}");
+    assert!(run(&new, "quorate get a").contains("precious"));
+}
+
+fn copy_and_kill(old: &Cluster, new: &Cluster) {
+    let migrate = format!(
+        r#""$0" migrate --timeout 30s --from 127.0.0.1:{}"#,
+        old.port(0)
+    );
+    run(
+        new,
+        &format!("mkfifo said; {migrate} >said & read -r copied <said; kill -9 $! || true; wait"),
+    );
 }

@@ -1,13 +1,15 @@
-//! etcd's `--config-file`, turned into the arguments that it stands for.
+//! etcd's `--config-file`, read as the arguments that it stands for.
 
 use super::error::UsageError;
+use super::read::{self, Raw};
 use super::table::{Kind, flags};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::io::Read;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) fn arguments(path: &str) -> Result<Vec<String>, UsageError> {
+pub(super) fn read(path: &str) -> Result<Raw, UsageError> {
     let refused = |why: String| UsageError::invalid(format!("--config-file {path:?}: {why}"));
     let text = std::fs::File::open(path)
         .and_then(|file| std::io::read_to_string(file.take(FILE_BYTES_MAX + 1)))
@@ -29,7 +31,7 @@ pub(super) fn arguments(path: &str) -> Result<Vec<String>, UsageError> {
             _ => arguments.extend(argument(name, value)),
         }
     }
-    Ok(arguments)
+    read::read(&arguments, &BTreeMap::new()).map_err(|error| refused(error.message))
 }
 
 fn tls_flag(port: &str, field: &str) -> String {

@@ -91,7 +91,7 @@ pub fn parse(
     let path = raw.text("config-file");
     if !path.is_empty() {
         build::refuse_if_managed(&raw, "config-file")?;
-        raw = read::read(&file::arguments(path)?, &BTreeMap::new())?;
+        raw = file::read(path)?;
     }
     raw.warnings
         .extend(gates::warnings(raw.text("feature-gates"))?);

@@ -199,6 +199,13 @@ const FLAGS: &[Flag] = &[
     flag("stop-grpc-service-on-defrag", "false", Bool, Accepted, ""),
     flag("txn-mode-write-with-shared-buffer", "true", Bool, Accepted, ""),
     flag("compact-hash-check-enabled", "false", Bool, NotServed, ""),
+    flag("discovery-fallback", "proxy", Text, Accepted, ""),
+    flag("proxy-failure-wait", "5000", Number, Accepted, ""),
+    flag("proxy-refresh-interval", "30000", Number, Accepted, ""),
+    flag("proxy-dial-timeout", "1000", Number, Accepted, ""),
+    flag("proxy-write-timeout", "5000", Number, Accepted, ""),
+    flag("proxy-read-timeout", "0", Number, Accepted, ""),
+    flag("proxy", "off", Text, NotServed, ""),
     flag("enable-v2", "false", Bool, NotServed, ""),
     // What users rely on and this version does not do: silently ignoring it would be a lie.
     flag("wal-dir", "", Text, NotServed, ""),

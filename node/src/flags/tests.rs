@@ -467,6 +467,8 @@ fn a_config_file_takes_the_place_of_all_flags() {
     let yaml = "
         name: a
         wal-dir:
+        proxy: 'off'
+        discovery-fallback: proxy
         log-outputs: [stderr]
         watch-progress-notify-interval: 5000000000
         listen-peer-urls: https://127.0.0.1:1

@@ -196,8 +196,8 @@ impl Store {
     }
 
     /// Makes this the state of a new cluster, which begins with the membership entry `first`: the
-    /// old members and their alarms go. With a `bump` the revision leaps by so much, and all before
-    /// it counts as compacted. Durable on return.
+    /// old members and their alarms go. With a `bump` the revision leaps by so much, all before it
+    /// counts as compacted, and tokens of the old cluster are void. Durable on return.
     pub fn hand_to_new_cluster(
         mut self,
         first: &SnapshotMeta,
@@ -212,6 +212,10 @@ impl Store {
         if bump > 0 {
             let revision = self.revision().cast_unsigned() + bump;
             self.record(&Record::Compaction { revision, made: 0 });
+            let mut status = self.reader().auth().status;
+            status.revision += bump;
+            status.since = status.revision;
+            self.save_row(MetaKind::Auth, &Row::Status, Some(&status));
         }
         self.end_batch();
         Ok(self.log.flush_all()?)

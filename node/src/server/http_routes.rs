@@ -136,7 +136,7 @@ fn unknown_path(path: &str) -> Problem {
         format!("there is nothing at {path}"),
         "Known paths: /key/NAME, /key?prefix=TEXT, /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
          /status, /health, /livez, /readyz, /version, /metrics, /openapi.json, /v3/…; \
-         gRPC is served on the same port.",
+         gRPC is served at --listen-client-urls.",
     )
 }
 

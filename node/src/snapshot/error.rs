@@ -20,6 +20,11 @@ pub enum Error {
     Damaged(&'static str),
     #[error("a snapshot is restored to a new cluster: name its initial members")]
     NoNewCluster,
+    #[error(
+        "give all members the same --initial-cluster-token, one that was never used, such as the \
+         date and time: only that keeps a member of an earlier restore of this file out"
+    )]
+    NoToken,
     #[error("{0:?} is there and is no empty directory: move it away, or choose another --data-dir")]
     Occupied(PathBuf),
     #[error("{0:?} cannot be replaced: {1}. If it is a mount point, name a directory within it")]

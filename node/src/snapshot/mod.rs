@@ -10,8 +10,8 @@ mod etcd;
 pub use error::Error;
 
 use crate::config::{InitialState, NodeConfig, Start};
-use crate::env::Disk;
 use crate::env::real::{RealDisk, SystemRng};
+use crate::env::{Disk, Rng};
 use crate::kv::{Import, Revision, Store};
 use crate::member::{HISTORY_DIR, LifeError, adopt_history, from_static_list};
 use crate::storage::DataDir;
@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     /// Makes the data directory of one member of a new cluster. All members must be restored from
-    /// the same file with the same `bump`, or they refuse each other. Unless that is 0, the
+    /// the same file with the same `bump`, and a token that no earlier restore had. With a bump the
     /// revision leaps by it and the history counts as compacted: every watcher starts over.
     ///
     /// # Errors
@@ -114,8 +114,15 @@ impl Snapshot {
         };
         let parent = target.parent().filter(|_| is_free);
         let parent = parent.ok_or_else(|| Error::Occupied(target.clone()))?;
-        // With the same flags as before it is another cluster, which no old member can disturb.
-        let token = format!("{token} {:x?} {bump}", self.digest);
+        // Two lives of a cluster under one identity would mix their logs. Members that are restored
+        // apart have only the token to tell this life from another of the same file.
+        let is_alone = initial_cluster.iter().all(|it| it.name == member.name);
+        let life = match token.as_str() {
+            _ if is_alone => SystemRng::open()?.next_u64().to_string(),
+            "" | "etcd-cluster" => return Err(Error::NoToken),
+            token => token.to_owned(),
+        };
+        let token = format!("{life} {:x?} {bump}", self.digest);
         let new = from_static_list(
             &member.name,
             &member.advertise_peer_urls,

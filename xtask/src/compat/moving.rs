@@ -83,10 +83,10 @@ impl Move<'_> {
             self.ask(&self.old, line)?;
         }
         // First etcd's file, then ours of the same state.
-        for is_ours in [false, true] {
-            let source = if is_ours { &self.new } else { &self.old };
+        for from in ["etcd", "quorate"] {
+            let source = if from == "etcd" { &self.old } else { &self.new };
             self.ask(source, &format!("snapshot save {file} --user root:r"))?;
-            self.new.restore(file)?;
+            self.new.restore(file, from)?;
             self.compare(&HISTORY_AND_USERS)?;
             for refused in ["put k/1 v --user ada:a", "get k/1 --rev 29 --user root:r"] {
                 ensure!(

@@ -8,6 +8,7 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::codegen::Bytes;
 
@@ -22,6 +23,8 @@ const BATCH_BYTES: usize = 512 << 10;
 pub struct Replica {
     pub target: Store,
     source: String,
+    /// The newest that was seen there.
+    pub source_revision: i64,
     /// The revision of our last write, up to which the target holds nothing but ours.
     written: i64,
     pending: BTreeMap<Bytes, Request>,
@@ -30,34 +33,46 @@ pub struct Replica {
 
 impl Replica {
     /// Takes a target that is empty, or an untouched copy of this source.
-    pub async fn claim(mut target: Store, source: u64) -> Result<Self, Failure> {
-        let found = target
-            .range(pb::RangeRequest {
-                key: MARKER,
-                ..Default::default()
-            })
-            .await?;
-        let (source, now) = (hex(source), found.header.unwrap_or_default().revision);
+    pub async fn claim(mut target: Store, source: &mut Store) -> Result<Self, Failure> {
+        let not_a_source =
+            Failure::refused("--from names an unfinished copy, or the target itself.");
+        let (theirs, None) = source.marker().await? else {
+            return Err(not_a_source);
+        };
+        let (ours, marker) = target.marker().await?;
         let mut copy = Self {
             target,
-            source,
+            source: hex(theirs.cluster_id),
+            source_revision: theirs.revision,
             written: 0,
             pending: BTreeMap::new(),
             pending_bytes: 0,
         };
-        if let Some(marker) = found.kvs.first() {
-            let text = String::from_utf8_lossy(&marker.value);
-            let before = text
-                .strip_prefix(&format!("{} ", copy.source))
-                .and_then(|it| it.parse().ok());
-            copy.written = before.ok_or_else(|| {
-                Failure::refused("the target is an unfinished copy of another cluster. Check --from and --endpoints.")
-            })?;
+        if let Some(marker) = marker {
+            copy.resume(&serde_json::from_slice(&marker.value).unwrap_or_default())?;
             copy.advance(marker.mod_revision).await?;
         }
-        copy.check_alone_until(now).await?;
+        copy.check_alone_until(ours.revision).await?;
         copy.write(copy.marker()).await?;
+        // IDs cannot tell: they are equal for any two clusters with the same flags.
+        if source.marker().await?.1.is_some() {
+            return copy.release().await.and(Err(not_a_source));
+        }
         Ok(copy)
+    }
+
+    fn resume(&mut self, marker: &Value) -> Result<(), Failure> {
+        let why = if marker["source"] != self.source {
+            "the target is an unfinished copy of another cluster"
+        } else if marker["revision"].as_i64() > Some(self.source_revision) {
+            "the revision of the source has gone back, so the target may hold what it has lost"
+        } else {
+            self.written = marker["checked"].as_i64().unwrap_or(0);
+            return Ok(());
+        };
+        Err(Failure::refused(format!(
+            "{why}.\nCheck --from and --endpoints. To start over, delete all keys of the target."
+        )))
     }
 
     pub fn revision(&self) -> i64 {
@@ -112,7 +127,8 @@ impl Replica {
 
     /// It also says how far the target was checked, for a run that ends before it checks further.
     fn marker(&self) -> Request {
-        put(MARKER, format!("{} {}", self.source, self.written).into())
+        let marker = json!({"source": self.source, "revision": self.source_revision, "checked": self.written});
+        put(MARKER, marker.to_string().into())
     }
 
     async fn push(

@@ -91,14 +91,12 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
     };
     let printer = Printer::endless(common)?;
     loop {
-        let mut source = Store::connect("the source", Client::new(&from)?).await?;
+        let mut source = Store::connect("the source", Client::new(&from)?)
+            .await
+            .map_err(about_source)?;
         let target = Store::connect("the target", Client::new(common)?).await?;
-        let pb::ResponseHeader {
-            cluster_id,
-            revision,
-            ..
-        } = source.header().await?;
-        let mut copy = Replica::claim(target, cluster_id).await?;
+        let mut copy = Replica::claim(target, &mut source).await?;
+        let revision = copy.source_revision;
         let (keys, leases) = mirror(&mut source, &mut copy, revision).await?;
         report(&printer, "copied", revision, &format!("{keys} keys"))?;
         if args.finish {
@@ -110,10 +108,20 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
                 "start the clients on the target",
             );
         }
-        follow(&mut source, &mut copy, revision, &printer).await?;
+        follow(&mut source, &mut copy, &printer).await?;
         eprintln!("quorate migrate: the watch has ended; comparing again");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+}
+
+/// The remedies of a client name the options of the target.
+fn about_source(failure: Failure) -> Failure {
+    Failure::refused(
+        failure
+            .to_string()
+            .replace("--endpoints", "--from")
+            .replace("--user NAME", "--from-user NAME:PASSWORD"),
+    )
 }
 
 fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result<(), Failure> {
@@ -170,17 +178,12 @@ async fn mirror(
     Ok((keys, leases))
 }
 
-/// Writes what happens after `revision`, until the watch ends.
-async fn follow(
-    source: &mut Store,
-    copy: &mut Replica,
-    mut revision: i64,
-    printer: &Printer,
-) -> Result<(), Failure> {
+/// Writes what happens at the source, until the watch ends.
+async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Result<(), Failure> {
     let create = pb::WatchCreateRequest {
         key: ALL,
         range_end: ALL,
-        start_revision: revision + 1,
+        start_revision: copy.source_revision + 1,
         ..Default::default()
     };
     let request = pb::WatchRequest {
@@ -198,7 +201,8 @@ async fn follow(
             response = stream.message() => response,
             _ = ticks.tick() => {
                 copy.flush().await?;
-                let behind = source.header().await?.revision - revision;
+                let revision = copy.source_revision;
+                let behind = source.revision().await? - revision;
                 match behind {
                     _ if told.replace((revision, behind)) == Some((revision, behind)) => {}
                     0 => report(printer, "equal", revision, "ready for --finish")?,
@@ -215,7 +219,7 @@ async fn follow(
                 event.r#type() == EventType::Put,
                 event.kv.unwrap_or_default(),
             );
-            revision = kv.mod_revision;
+            copy.source_revision = kv.mod_revision;
             copy.set(kv.key, is_put.then_some(kv.value)).await?;
         }
     }
@@ -245,7 +249,7 @@ async fn finish(
             .granted_ttl;
         copy.attach(id, ttl, puts).await?;
     }
-    match source.header().await?.revision {
+    match source.revision().await? {
         now if now == revision => copy.release().await,
         now => Err(Failure::refused(format!(
             "the source went from revision {revision} to {now} meanwhile, so the copy is not finished.\n\

@@ -64,13 +64,17 @@ impl Store {
             .await
     }
 
-    /// Which cluster this is, and its newest revision.
-    pub async fn header(&mut self) -> Result<pb::ResponseHeader, Failure> {
+    pub async fn revision(&mut self) -> Result<i64, Failure> {
+        Ok(self.marker().await?.0.revision)
+    }
+
+    pub async fn marker(&mut self) -> Result<(pb::ResponseHeader, Option<KeyValue>), Failure> {
         let request = pb::RangeRequest {
             key: MARKER,
             ..Default::default()
         };
-        Ok(self.range(request).await?.header.unwrap_or_default())
+        let mut found = self.range(request).await?;
+        Ok((found.header.unwrap_or_default(), found.kvs.pop()))
     }
 }
 
