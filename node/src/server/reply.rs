@@ -128,7 +128,7 @@ impl From<Status> for Problem {
             Code::ResourceExhausted => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "Nothing was changed. Slow down and try again; if the space is used up, delete \
-                 keys and compact.",
+                 keys, compact, and run `quorate alarm disarm`.",
             ),
             Code::NotFound => (
                 StatusCode::NOT_FOUND,

@@ -339,6 +339,9 @@ FailedPrecondition etcdserver: role is not granted to the user
 FailedPrecondition etcdserver: permission is not granted to the role
 FailedPrecondition etcdserver: authentication is not enabled
 PermissionDenied etcdserver: permission denied
+DataLoss etcdserver: corrupt cluster
+InvalidArgument etcdserver: wrong downgrade target version format
+InvalidArgument etcdserver: invalid downgrade target version
 Unauthenticated etcdserver: invalid auth token
 ";
 

@@ -502,12 +502,20 @@ impl Drop for Directory {
     }
 }
 
+/// Two may be at it: a log that is opened anew, and the last reader of a snapshot of the old one.
 pub(super) fn remove_dir(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
-    for name in disk.list(dir).map_err(Error::read(dir))? {
+    for name in unless_gone(disk.list(dir)).map_err(Error::read(dir))? {
         let path = format!("{dir}/{name}");
-        disk.remove(&path).map_err(Error::write("remove", &path))?;
+        unless_gone(disk.remove(&path)).map_err(Error::write("remove", &path))?;
     }
-    disk.remove_dir(dir).map_err(Error::write("remove", dir))
+    unless_gone(disk.remove_dir(dir)).map_err(Error::write("remove", dir))
+}
+
+fn unless_gone<T: Default>(result: std::io::Result<T>) -> std::io::Result<T> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
+        other => other,
+    }
 }
 
 fn path(dir: &str, number: u32) -> String {
