@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import os
+import pathlib
 import pwd
 import shutil
 import signal
@@ -48,7 +49,15 @@ def main(program, what, faults, seed):
     finally:
         while descendants := psutil.Process().children(recursive=True):
             kill(descendants)
+        free_shared_memory()
     shutil.rmtree(folder)
+
+
+def free_shared_memory():
+    """A server that is killed leaves its segment, which the seventh line of its PID file names."""
+    for file in pathlib.Path().glob("*/postmaster.pid"):
+        for line in file.read_text().splitlines()[6:7]:
+            subprocess.run(["ipcrm", "-m", *line.split()[1:]], check=False)
 
 
 def reap_servers():

@@ -62,6 +62,13 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     if first.leader == 0 {
         return Some(format!("{} knows no leader", first.endpoint));
     }
+    let leader = format!("{:x}", first.leader);
+    if members
+        .iter()
+        .any(|it| it.id == leader && dead.contains(&it.endpoint))
+    {
+        return Some(format!("{} still follows a dead leader", first.endpoint));
+    }
     let other = statuses.iter().find(other)?;
     Some(format!("{} and {}", position(first), position(other)))
 }
@@ -153,6 +160,7 @@ mod tests {
             three(&[], &[good(0), good(1), answer(2, 1, 8, "3.7.0")]),
             three(&[], &[0, 1, 2].map(|slot| answer(slot, 0, 9, "3.7.0"))),
             three(&[1, 2], &[good(0)]),
+            three(&[1], &[good(0), good(2)]),
             three(&[], &[]),
         ]
         .map(Option::unwrap_or_default);
@@ -165,6 +173,7 @@ mod tests {
                 "h:0 has applied 9 and follows 1 in term 2 and h:2 has applied 8 and follows 1 in term 2",
                 "h:0 knows no leader",
                 "h:0 still takes 1 for the leader, without a quorum",
+                "h:0 still follows a dead leader",
                 "no member answers",
             ]
         );
