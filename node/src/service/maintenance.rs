@@ -1,4 +1,4 @@
-//! etcd's Maintenance service, but for snapshots.
+//! etcd's Maintenance service; snapshots are in `snapshot`.
 
 use super::call::{Call, Service};
 use super::errors::{self, Code, Status};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// How often, and for how long, it is looked whether what was applied is durable.
+/// How often, and for how long, to check whether the applied state is durable.
 const DURABLE_INTERVAL: Duration = Duration::from_millis(10);
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(10);
 

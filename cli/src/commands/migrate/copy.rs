@@ -185,7 +185,7 @@ impl Replica {
         if !answer.succeeded {
             return Err(Failure::refused(
                 "the target has changed unexpectedly: somebody else writes to it, or an answer was \
-                 lost. Run this again, once at a time.",
+                 lost. Check that no other migration runs, and try again.",
             ));
         }
         self.advance(answer.header.unwrap_or_default().revision)

@@ -28,7 +28,7 @@ use crate::security::TlsArgs;
 use copy::Replica;
 use store::{ALL, Scan, Store};
 
-/// How often what has come is written, at least, and the source is asked how far it is.
+/// How often pending writes are flushed and progress is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of `migrate`.
@@ -97,10 +97,10 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
         let target = Store::connect("the target", Client::new(common)?).await?;
         let mut copy = Replica::claim(target, &mut source).await?;
         let revision = copy.source_revision;
-        let (keys, leases) = mirror(&mut source, &mut copy, revision).await?;
+        let (keys, leases) = mirror(&mut source, &mut copy).await?;
         report(&printer, "copied", revision, &format!("{keys} keys"))?;
         if args.finish {
-            finish(&mut source, copy, revision, leases).await?;
+            finish(&mut source, copy, leases).await?;
             return report(
                 &printer,
                 "finished",
@@ -135,14 +135,13 @@ fn report(printer: &Printer, state: &str, revision: i64, remark: &str) -> Result
     }
 }
 
-/// Makes the copy what the source was at `revision`. Returns how many keys that is, and the puts
+/// Makes the copy what the source was when claimed. Returns how many keys that is, and the puts
 /// that would give them their leases.
 async fn mirror(
     source: &mut Store,
     copy: &mut Replica,
-    revision: i64,
 ) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
-    let (mut wanted, mut present) = (Scan::at(revision), Scan::at(copy.revision()));
+    let (mut wanted, mut present) = (Scan::at(copy.source_revision), Scan::at(copy.revision()));
     let (mut keys, mut leases) = (0, Vec::new());
     let mut ours = present.next(&mut copy.target).await?;
     loop {
@@ -228,7 +227,6 @@ async fn follow(source: &mut Store, copy: &mut Replica, printer: &Printer) -> Re
 async fn finish(
     source: &mut Store,
     mut copy: Replica,
-    revision: i64,
     leased: Vec<pb::PutRequest>,
 ) -> Result<(), Failure> {
     let list = async |channel| {
@@ -249,6 +247,7 @@ async fn finish(
             .granted_ttl;
         copy.attach(id, ttl, puts).await?;
     }
+    let revision = copy.source_revision;
     match source.revision().await? {
         now if now == revision => copy.release().await,
         now => Err(Failure::refused(format!(

@@ -193,6 +193,16 @@ pub fn create_member(
         recovered.hard_state = hard_state;
         recovered.entries = entries;
     }
+    write_identity(dir, seen, new)?;
+    Ok((wal, recovered))
+}
+
+/// The last step, once the log is durable.
+pub(super) fn write_identity(
+    dir: &mut DataDir,
+    seen: &mut PeersSeen,
+    new: &NewMember,
+) -> Result<(), storage::Error> {
     // A member without its list is refused: it may have forgotten whom it must not trust.
     seen.begin(&new.seeds)?;
     dir.become_member(
@@ -201,7 +211,7 @@ pub fn create_member(
         MemberId(new.member_id),
         new.epoch,
     )?;
-    Ok((wal, recovered))
+    Ok(())
 }
 
 /// Removes a directory with its files, whatever an interrupted attempt has left in it.

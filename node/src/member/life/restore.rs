@@ -6,10 +6,10 @@
 use crate::env::Disk;
 use crate::kv::Store;
 use crate::member::life::error::LifeError;
-use crate::member::life::genesis::{NewMember, WAL_DIR};
+use crate::member::life::genesis::{NewMember, WAL_DIR, write_identity};
 use crate::storage::{DataDir, PeersSeen, Wal, WalOptions};
 use quorate_raft::{
-    EntryId, HardState, MemberId, Membership, Payload, Persist, PersistId, SnapshotMeta, Term,
+    EntryId, HardState, Membership, Payload, Persist, PersistId, SnapshotMeta, Term,
 };
 use std::sync::Arc;
 
@@ -49,12 +49,6 @@ pub fn adopt_history(
     }])?;
     wal.save_base(&first)?;
     wal.sync()?;
-    PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?.begin(&new.seeds)?;
-    dir.become_member(
-        new.cluster.uuid,
-        new.cluster.id,
-        MemberId(new.member_id),
-        new.epoch,
-    )?;
-    Ok(())
+    let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
+    Ok(write_identity(dir, &mut seen, new)?)
 }
