@@ -182,6 +182,8 @@ fn controller_manager(run: &Run, options: &Options) -> Spec {
         format!("--service-account-private-key-file={folder}/certs/service-accounts.key"),
         format!("--root-ca-file={folder}/certs/apiserver.crt"),
         format!("--cert-dir={folder}/certs"),
+        // It creates this folder, by default below the host's /usr.
+        format!("--flex-volume-plugin-dir={folder}/kubelet/plugins"),
         "--use-service-account-credentials=true".to_owned(),
         "--leader-elect=false".to_owned(),
     ];
