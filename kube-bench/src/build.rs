@@ -1,7 +1,8 @@
-//! Builds the programs of the bench from their Go modules into a cache, once per version.
+//! Puts the programs of the bench into a cache, once per version.
 //!
-//! The first time it takes eight minutes on two idle cores and up to forty on busy ones, afterwards
-//! nothing. Needs Go and the module proxy. Two calls at once wait for each other.
+//! With micromamba on the PATH, Kubernetes and helm are conda-forge's, which takes seconds. Without
+//! it they are built from their Go modules like the others, in twenty minutes on two cores. Two
+//! calls at once wait for each other.
 
 use crate::versions::{self, PROGRAMS, Program, Source};
 use anyhow::{Context, Result};
@@ -29,8 +30,14 @@ pub fn build() -> Result<PathBuf> {
             missing.len()
         );
         eprintln!("{what}");
-        shell::with_progress(&what, || build_one(&cache, program, &bin.join(name)))
-            .with_context(|| format!("cannot build {name} {version}"))?;
+        // Under a name of its own first: a run may be starting the one that is there.
+        let fresh = bin.join(name).with_extension("fresh");
+        std::fs::create_dir_all(source_folder(&cache, program))?;
+        if !take_packaged(&cache, program, &fresh)? {
+            shell::with_progress(&what, || build_one(&cache, program, &fresh))
+                .with_context(|| format!("cannot build {name} {version}"))?;
+        }
+        std::fs::rename(&fresh, bin.join(name)).context("cannot put the program in place")?;
         std::fs::write(stamp(program), "")?;
     }
     Ok(bin)
@@ -45,6 +52,30 @@ fn source_folder(cache: &Path, program: &Program) -> PathBuf {
     cache
         .join("src")
         .join(format!("{module}-{}", program.version))
+}
+
+/// Copies the program out of its package, and returns whether there was one to be had.
+fn take_packaged(cache: &Path, program: &Program, target: &Path) -> Result<bool> {
+    let Some(package) = program.packaged_in else {
+        return Ok(false);
+    };
+    let prefix = cache.join("package");
+    let args = [
+        "create",
+        "--yes",
+        "--override-channels",
+        "--channel=conda-forge",
+        &format!("--prefix={}", prefix.display()),
+        &format!("{package}=={}", program.version),
+    ];
+    if let Err(error) = shell::output("micromamba", &args) {
+        eprintln!("kube build: from source, since there is no package: {error:#}");
+        return Ok(false);
+    }
+    std::fs::copy(prefix.join("bin").join(program.name), target)
+        .with_context(|| format!("cannot take {} out of {package}", program.name))?;
+    std::fs::remove_dir_all(&prefix)?;
+    Ok(true)
 }
 
 fn build_one(cache: &Path, program: &Program, target: &Path) -> Result<()> {
@@ -82,9 +113,7 @@ fn build_one(cache: &Path, program: &Program, target: &Path) -> Result<()> {
             format!("./{}", program.name)
         }
     };
-    // Under a name of its own first: a run may be starting the one that is there.
-    let fresh = target.with_extension("fresh");
-    let output = fresh.to_string_lossy();
+    let output = target.to_string_lossy();
     let args = [
         "build",
         "-trimpath",
@@ -94,8 +123,7 @@ fn build_one(cache: &Path, program: &Program, target: &Path) -> Result<()> {
         &output,
         &package,
     ];
-    go::run(&folder, &args)?;
-    std::fs::rename(&fresh, target).context("cannot put the program in place")
+    go::run(&folder, &args).map(drop)
 }
 
 fn kubernetes_main(package: &str, constructor: &str) -> String {

@@ -3,8 +3,8 @@
 //! Raising a version is a change of this file alone; the next `cargo xtask kube build` follows.
 
 /// The Kubernetes release of control plane, kubelet, kube-proxy and kubectl.
-pub const KUBERNETES: &str = "1.34.4";
-pub const HELM: &str = "4.3.1";
+pub const KUBERNETES: &str = "1.34.3";
+pub const HELM: &str = "4.2.0";
 /// The DNS server of the cluster.
 pub const COREDNS: &str = "1.12.4";
 /// Our own placeholder container; raise it when its text changes.
@@ -17,6 +17,8 @@ pub struct Program {
     /// Its release, without `v`.
     pub version: &'static str,
     pub source: Source,
+    /// The package of conda-forge that has it ready.
+    pub packaged_in: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,7 @@ pub enum Source {
 
 const fn kubernetes(
     name: &'static str,
+    packaged_in: &'static str,
     package: &'static str,
     constructor: &'static str,
 ) -> Program {
@@ -55,6 +58,7 @@ const fn kubernetes(
             package,
             constructor,
         },
+        packaged_in: Some(packaged_in),
     }
 }
 
@@ -62,31 +66,37 @@ const fn kubernetes(
 pub const PROGRAMS: &[Program] = &[
     kubernetes(
         "kube-apiserver",
+        "kubernetes-server",
         "k8s.io/kubernetes/cmd/kube-apiserver/app",
         "app.NewAPIServerCommand()",
     ),
     kubernetes(
         "kube-controller-manager",
+        "kubernetes-server",
         "k8s.io/kubernetes/cmd/kube-controller-manager/app",
         "app.NewControllerManagerCommand()",
     ),
     kubernetes(
         "kube-scheduler",
+        "kubernetes-server",
         "k8s.io/kubernetes/cmd/kube-scheduler/app",
         "app.NewSchedulerCommand()",
     ),
     kubernetes(
         "kubelet",
+        "kubernetes-node",
         "k8s.io/kubernetes/cmd/kubelet/app",
         "app.NewKubeletCommand(context.Background())",
     ),
     kubernetes(
         "kube-proxy",
+        "kubernetes-node",
         "k8s.io/kubernetes/cmd/kube-proxy/app",
         "app.NewProxyCommand()",
     ),
     kubernetes(
         "kubectl",
+        "kubernetes-client",
         "k8s.io/kubectl/pkg/cmd",
         "app.NewDefaultKubectlCommand()",
     ),
@@ -97,6 +107,7 @@ pub const PROGRAMS: &[Program] = &[
             module: "github.com/coredns/coredns",
             text: include_str!("assets/coredns.go"),
         },
+        packaged_in: None,
     },
     Program {
         name: "helm",
@@ -105,6 +116,7 @@ pub const PROGRAMS: &[Program] = &[
             module: "helm.sh/helm/v4",
             package: "helm.sh/helm/v4/cmd/helm",
         },
+        packaged_in: Some("kubernetes-helm"),
     },
     Program {
         name: "pause",
@@ -113,5 +125,6 @@ pub const PROGRAMS: &[Program] = &[
             module: "",
             text: include_str!("assets/pause.go"),
         },
+        packaged_in: None,
     },
 ];

@@ -9,7 +9,7 @@ use quorate_tools::{go, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const HELM_VERSION: &str = "4.3.1";
+const HELM_VERSION: &str = "4.2.0";
 const UNITTEST_VERSION: &str = "1.1.2";
 
 pub struct Tools {
