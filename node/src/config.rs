@@ -157,6 +157,10 @@ pub struct NodeConfig {
     /// Names by which this member may be asked over plain HTTP, besides those in its client URLs;
     /// empty: programs may use any, and `*` lets browsers do so as well.
     pub host_whitelist: Vec<String>,
+    /// Origins whose web pages may call this member, as browsers write them; `*` for all.
+    pub cors: Vec<String>,
+    /// Whether every gRPC call is timed, in a histogram for each method.
+    pub extensive_metrics: bool,
     /// Where health and metrics are served in the clear, beside the client port; usually nowhere.
     pub listen_metrics: Vec<SocketAddr>,
     /// TLS of each port.
@@ -220,6 +224,8 @@ impl NodeConfig {
             advertise_peer_urls: Vec::new(),
             listen_admin: Some(any_port),
             host_whitelist: Vec::new(),
+            cors: Vec::new(),
+            extensive_metrics: false,
             listen_metrics: Vec::new(),
             tls: TlsSettings::default(),
             start: Start::Managed,

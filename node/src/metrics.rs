@@ -61,6 +61,10 @@ families! {
             "Messages received from clients.";
         grpc_sent: counter_vec "grpc_server_msg_sent_total" ["grpc_type", "grpc_service", "grpc_method"]
             "Messages sent to clients.";
+        grpc_handling: histogram_vec "grpc_server_handling_seconds" ["grpc_type", "grpc_service", "grpc_method"] {0.005, 2.0, 12}
+            "Time from the beginning of a call to its end; with --metrics=extensive.";
+        pub hash_duration: histogram "etcd_mvcc_hash_rev_duration_seconds" {0.01, 2.0, 15}
+            "Time to hash the history up to a revision.";
         request_duration: histogram_vec "etcd_server_request_duration_seconds" ["type", "success"] {0.001, 2.0, 14}
             "Time from the arrival of a request to its answer.";
         pub client_received_bytes: counter "etcd_network_client_grpc_received_bytes_total"
@@ -171,6 +175,7 @@ pub struct MethodMetrics {
     pub handled: [IntCounter; 17],
     pub received: IntCounter,
     pub sent: IntCounter,
+    pub handling: Option<Histogram>,
 }
 
 #[derive(Clone)]
@@ -231,7 +236,7 @@ impl Metrics {
 impl ServerMetrics {
     /// The counters of one method; `kind` is `unary`, `server_stream` or `bidi_stream`. From then
     /// on the method has series, at zero.
-    pub fn method(&self, kind: &str, service: &str, method: &str) -> MethodMetrics {
+    pub fn method(&self, kind: &str, service: &str, method: &str, is_timed: bool) -> MethodMetrics {
         let rpc = [kind, service, method];
         MethodMetrics {
             started: self.grpc_started.with_label_values(&rpc),
@@ -241,6 +246,7 @@ impl ServerMetrics {
             }),
             received: self.grpc_received.with_label_values(&rpc),
             sent: self.grpc_sent.with_label_values(&rpc),
+            handling: is_timed.then(|| self.grpc_handling.with_label_values(&rpc)),
         }
     }
 
@@ -318,7 +324,9 @@ mod tests {
     #[test]
     fn a_method_has_series_at_zero_for_every_code_before_the_first_call() {
         let metrics = Metrics::default();
-        let put = metrics.server.method("unary", "etcdserverpb.KV", "Put");
+        let put = metrics
+            .server
+            .method("unary", "etcdserverpb.KV", "Put", false);
         let text = metrics.render();
         for code in CODES {
             let series = format!(

@@ -194,3 +194,20 @@ async fn each_restore_of_one_member_is_another_cluster_with_later_auth() {
     }
     assert_ne!(clusters[0], clusters[1]);
 }
+
+#[tokio::test]
+async fn calls_are_timed_by_method_only_when_that_is_asked_for() {
+    let timed = "grpc_server_handling_seconds_count{grpc_method=\"Put\",\
+                 grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} 1";
+    for extensive in [false, true] {
+        let lone = Lone::configured(TempDir::new().unwrap(), |config| {
+            config.extensive_metrics = extensive;
+        });
+        let lone = lone.await;
+        lone.put("a", 1, 0).await;
+        post(&lone, "", "maintenance/hashkv", &json!({}));
+        assert_eq!(lone.metric("etcd_mvcc_hash_rev_duration_seconds_count"), 1);
+        let metrics = lone.http("GET /metrics HTTP/1.0", "");
+        assert_eq!(metrics.contains(timed), extensive, "{metrics}");
+    }
+}

@@ -70,3 +70,27 @@ async fn routes_take_the_parameters_and_answer_the_fields_that_it_names() {
         );
     }
 }
+
+#[tokio::test]
+async fn only_pages_of_the_listed_origins_may_call() {
+    let lone = Lone::configured(tempfile::TempDir::new().unwrap(), |config| {
+        config.cors = vec!["https://app.example".to_owned()];
+    });
+    let lone = lone.await;
+    for (origin, is_listed) in [
+        ("https://app.example", true),
+        ("http://app.example", false),
+        ("https://app.example.evil.example", false),
+        ("null", false),
+    ] {
+        for method in ["OPTIONS", "PUT"] {
+            let head = format!("{method} /key/a HTTP/1.0\r\nHost: localhost\r\nOrigin: {origin}");
+            let answer = lone.http(&head, r#"{"value":""}"#);
+            let status = if is_listed { " 200 " } else { " 403 " };
+            assert!(answer.contains(status), "{answer}");
+            let allowed = format!("access-control-allow-origin: {origin}\r\n");
+            assert_eq!(answer.contains(&allowed), is_listed, "{answer}");
+        }
+    }
+    assert_eq!(json(&lone, "GET /key/a")["version"], 1);
+}

@@ -278,6 +278,16 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
 }
 
 fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
+    config.cors = urls::origins("cors", raw.text("cors"))?;
+    config.extensive_metrics = match raw.text("metrics") {
+        "basic" => false,
+        "extensive" => true,
+        other => {
+            return Err(UsageError::invalid(format!(
+                "--metrics \"{other}\" is neither basic nor extensive"
+            )));
+        }
+    };
     config.gateway = raw.bool("enable-grpc-gateway")?;
     config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
     config.history_authors = raw.bool("history-authors")?;

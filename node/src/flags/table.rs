@@ -84,6 +84,8 @@ const FLAGS: &[Flag] = &[
     flag("host-whitelist", "", Text, Served,
         "only names, besides the advertised ones, to be asked by over plain HTTP; * for any \
          (default: any for programs, none for web pages)"),
+    flag("cors", "", Text, Served,
+        "origins whose web pages may call this member, comma-separated; * for all (default: none)"),
     // TLS of clients.
     flag("cert-file", "", Text, Served,
         "certificate of the client port, PEM; needs https:// listen URLs"),
@@ -188,7 +190,7 @@ const FLAGS: &[Flag] = &[
         "simple, jwt,sign-method=ES256,priv-key=FILE[,pub-key=FILE][,ttl=5m], or empty for none"),
     flag("auth-token-ttl", "300", Number, Served, "seconds that a token lasts without being used"),
     flag("enable-grpc-gateway", "true", Bool, Served, "serve the API as JSON under /v3/"),
-    flag("metrics", "basic", Text, Accepted, "all metrics are always served"),
+    flag("metrics", "basic", Text, Served, "basic, or extensive: also the time of every gRPC method"),
     flag("client-cert-file", "", Text, Accepted, "requests over HTTP do not leave the process"),
     flag("client-key-file", "", Text, Accepted, ""),
     flag("peer-skip-client-san-verification", "false", Bool, Accepted,
@@ -217,7 +219,6 @@ const FLAGS: &[Flag] = &[
     flag("auto-tls", "false", Bool, NotServed, ""),
     flag("peer-auto-tls", "false", Bool, NotServed, ""),
     flag("self-signed-cert-validity", "1", Number, Accepted, ""),
-    flag("cors", "", Text, NotServed, ""),
     flag("enable-log-rotation", "false", Bool, NotServed, ""),
     flag("enable-distributed-tracing", "false", Bool, NotServed, ""),
 ];

@@ -138,3 +138,31 @@ pub(super) fn hosts(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
     };
     hosts.map(check).collect()
 }
+
+/// Origins of web pages as browsers write them, or `*`.
+pub(super) fn origins(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
+    let check = |given: &str| {
+        let origin = given
+            .strip_suffix('/')
+            .unwrap_or(given)
+            .to_ascii_lowercase();
+        let (authority, usual_port) = match origin.split_once("://") {
+            Some(("http", authority)) => (authority, ":80"),
+            Some(("https", authority)) => (authority, ":443"),
+            _ => ("", ":"),
+        };
+        let is_plain = !authority.is_empty() && !authority.contains(['/', '*', '@', '?', '#', ' ']);
+        if origin == "*" || is_plain {
+            return Ok(origin
+                .strip_suffix(usual_port)
+                .unwrap_or(&origin)
+                .to_owned());
+        }
+        Err(UsageError::invalid(format!(
+            "--{flag} \"{given}\" is not an origin; write https://host or https://host:port, or * \
+             for every page"
+        )))
+    };
+    let all = text.split(',').map(str::trim);
+    all.filter(|it| !it.is_empty()).map(check).collect()
+}

@@ -36,6 +36,7 @@ pub struct Config {
     pub connections_max: usize,
     pub hosts: Hosts,
     pub gateway: bool,
+    pub extensive_metrics: bool,
 }
 
 impl Config {
@@ -54,7 +55,9 @@ impl Config {
             threads: std::thread::available_parallelism().map_or(1, usize::from),
             connections_max: connections_max(descriptors),
             gateway: node.gateway,
-            hosts: Hosts::new(&node.advertise_client_urls, &node.host_whitelist),
+            extensive_metrics: node.extensive_metrics,
+            hosts: Hosts::new(&node.advertise_client_urls, &node.host_whitelist)
+                .open_to(&node.cors),
         }
     }
 }
@@ -81,8 +84,8 @@ impl Context {
     ) -> Self {
         let metrics = Arc::clone(service.metrics());
         Self {
+            methods: Methods::new(&metrics.server, config.extensive_metrics),
             config,
-            methods: Methods::new(&metrics.server),
             metrics,
             tls,
             settings: Arc::clone(service.settings()),

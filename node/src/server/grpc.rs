@@ -46,6 +46,7 @@ pub(super) async fn serve(
         return refuse(&mut respond, &unknown(path));
     };
     method.counters.started.inc();
+    let _timer = method.counters.handling.as_ref().map(|it| it.start_timer());
     let handled = Handled(method, Code::Cancelled);
     let ended = match method.kind {
         Kind::Unary => unary(connection, method, head.headers, body, &mut respond).await,

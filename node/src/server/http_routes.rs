@@ -51,8 +51,8 @@ pub(super) async fn answer(
     body: Pieces,
 ) -> Response<Payload> {
     let context = &*connection.context;
-    let admitted = context.config.hosts.admit(head, connection.is_secure);
-    let (route, answer) = match admitted {
+    let hosts = &context.config.hosts;
+    let (route, answer) = match hosts.admit(head, connection.is_secure) {
         Ok(()) if connection.surface == Surface::Grpc => {
             let remedy = "Ask at an address in --listen-client-http-urls of this member.";
             (
@@ -60,10 +60,14 @@ pub(super) async fn answer(
                 Err(Problem::missing("this port serves gRPC only", remedy)),
             )
         }
+        Ok(()) if head.method == Method::OPTIONS && hosts.listed_origin(head).is_some() => {
+            ("preflight", Ok(Response::new(Payload::Whole(Bytes::new()))))
+        }
         Ok(()) => routed(connection, head, body).await,
         Err(problem) => ("refused", Err(problem)),
     };
-    let response = answer.unwrap_or_else(|problem| problem.into_response().map(Payload::Whole));
+    let mut response = answer.unwrap_or_else(|problem| problem.into_response().map(Payload::Whole));
+    hosts.share(head, response.headers_mut());
     let status = response.status();
     context
         .metrics
@@ -163,6 +167,8 @@ struct Changed {
     key_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
     revision: i64,
 }
 
@@ -327,6 +333,10 @@ async fn write(
     condition: Option<Compare>,
     op: TxnOp,
 ) -> Result<Response<Bytes>, Problem> {
+    let lease = match &op {
+        TxnOp::Put(put) if put.lease != LeaseId(0) => Some(put.lease.0.to_string()),
+        _ => None,
+    };
     let txn = Txn {
         compare: Vec::from_iter(condition),
         success: vec![op],
@@ -367,6 +377,7 @@ async fn write(
             key,
             key_base64,
             deleted,
+            lease,
             revision: revision.0,
         },
     );

@@ -187,7 +187,7 @@ pub(super) struct Methods {
 }
 
 impl Methods {
-    pub(super) fn new(metrics: &ServerMetrics) -> Self {
+    pub(super) fn new(metrics: &ServerMetrics, are_timed: bool) -> Self {
         let method = |&(path, kind, rpc, gateway): &Row| {
             let label = match kind {
                 Unary => "unary",
@@ -200,7 +200,7 @@ impl Methods {
                 gateway,
                 kind,
                 rpc,
-                counters: metrics.method(label, service, name),
+                counters: metrics.method(label, service, name, are_timed),
             }
         };
         Self {

@@ -28,7 +28,7 @@ const ROUTES: &[[&str; 5]] = &[
 const OBJECTS: &[[&str; 2]] = &[
     ["KeyValue", "key key_base64 value value_base64 version create_revision mod_revision lease revision"],
     ["Value", "value value_base64"],
-    ["Changed", "key key_base64 deleted revision"],
+    ["Changed", "key key_base64 deleted lease revision"],
     ["Listed", "kvs count more revision"],
     ["History", "changes"],
     ["Change", "revision time author change version value_bytes"],

@@ -9,7 +9,7 @@
 //! Programs may use whatever name their network has for a member (a Service, a load balancer, an
 //! alias), and a member cannot know them all. So unless somebody lists the names, only browsers are
 //! held to those that we know. They are told by headers which they add by themselves and which no
-//! page can take away.
+//! page can take away. Pages of the origins in `--cors` are let in.
 //! Must not know: routes.
 
 use super::reply::Problem;
@@ -25,6 +25,8 @@ pub struct Hosts {
     /// Somebody has listed the names: programs are held to them as well.
     is_listed: bool,
     any: bool,
+    /// Whose pages may ask; `*` stands for all.
+    origins: Vec<String>,
 }
 
 impl Hosts {
@@ -40,6 +42,42 @@ impl Hosts {
             known: advertised.chain(listed).collect(),
             is_listed: !whitelist.is_empty(),
             any: whitelist.iter().any(|name| name == "*"),
+            origins: Vec::new(),
+        }
+    }
+
+    /// The same, open to pages of these origins.
+    pub fn open_to(self, origins: &[String]) -> Self {
+        let origins = origins.to_vec();
+        Self { origins, ..self }
+    }
+
+    /// The origin of the page that asks, if it is one that may.
+    pub(super) fn listed_origin<'h>(&self, head: &'h request::Parts) -> Option<&'h HeaderValue> {
+        let origin = head.headers.get(header::ORIGIN)?;
+        let is_listed = self.origins.iter().any(|it| it == "*" || origin == it);
+        is_listed.then_some(origin)
+    }
+
+    /// Tells the browser that the page may read the answer, and what else it may send.
+    pub(super) fn share(&self, head: &request::Parts, answer: &mut HeaderMap) {
+        if !self.origins.is_empty() {
+            answer.append(header::VARY, HeaderValue::from_static("origin"));
+        }
+        let Some(origin) = self.listed_origin(head) else {
+            return;
+        };
+        answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+        let sent = "authorization, content-type, if-match, if-none-match, last-event-id";
+        for (name, value) in [
+            (
+                header::ACCESS_CONTROL_ALLOW_METHODS,
+                "GET, POST, PUT, DELETE",
+            ),
+            (header::ACCESS_CONTROL_ALLOW_HEADERS, sent),
+            (header::ACCESS_CONTROL_EXPOSE_HEADERS, "etag"),
+        ] {
+            answer.insert(name, HeaderValue::from_static(value));
         }
     }
 
@@ -50,12 +88,12 @@ impl Hosts {
             let host = head.headers.get(header::HOST)?;
             Authority::try_from(host.as_bytes()).ok()
         });
-        if is_across_origins(&head.headers, asked.as_ref()) {
+        if is_across_origins(&head.headers, asked.as_ref()) && self.listed_origin(head).is_none() {
             return Err(Problem::forbidden(
                 StatusCode::FORBIDDEN,
                 "a web page of another origin asked this, through the browser of its reader",
-                "If it was you, open the address itself, or use curl or quorate. Nothing was \
-                 changed.",
+                "If it was you, open the address itself, use curl or quorate, or name the page's \
+                 origin in --cors. Nothing was changed.",
             ));
         }
         let is_held_to_names = self.is_listed || is_browser(&head.headers);

@@ -158,10 +158,14 @@ impl Call<'_> {
     /// revision with it.
     pub async fn hash_kv(self, revision: Revision) -> Result<(Revision, HashKv), Status> {
         let _room = self.enter(Asked::Maintenance).await?;
-        let reader = self.client.service.reader()?;
+        let service = Arc::clone(&self.client.service);
+        let reader = service.reader()?;
         // It visits every key.
         let hash = move || {
+            let started_ns = service.clock.monotonic_ns();
             let hashed = reader.hash_kv(revision)?;
+            let seconds = (service.clock.monotonic_ns() - started_ns) as f64 / 1e9;
+            service.metrics.server.hash_duration.observe(seconds);
             Ok((reader.revision(), hashed))
         };
         self.client.away(hash).await
