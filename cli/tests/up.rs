@@ -424,3 +424,44 @@ fn a_manifest_that_cannot_be_used_at_first_is_a_mistake_in_usage() {
     );
     assert_eq!(members_of(&up.data()), Vec::<u32>::new());
 }
+
+#[test]
+fn users_and_roles_are_what_the_manifest_declares() {
+    let mut up = Up::new(1);
+    let manifest = |auth: &str, password: &str| {
+        format!(
+            "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: demo}}\n\
+             spec:\n  replicas: 1\n  config: {{bcrypt-cost: '4'}}\n  auth: {auth}\n---\n\
+             apiVersion: v1\nkind: Secret\nmetadata: {{name: root}}\ndata: {{password: cg==}}\n---\n\
+             apiVersion: v1\nkind: Secret\nmetadata: {{name: ada}}\nstringData: {{password: {password}}}\n"
+        )
+    };
+    let declared = "{enabled: true, rootSecretName: root, \
+        users: [{name: ada, secretName: ada, roles: [app]}], \
+        roles: [{name: app, permissions: [{access: ReadWrite, prefix: app/}]}]}";
+    let endpoint = format!("--endpoints=127.0.0.1:{}", up.port(0));
+    let works = |line: &str| {
+        let mut quorate = crate::guard::quorate();
+        let output = quorate.args(line.split(' ')).arg(&endpoint).output();
+        output.expect("quorate runs").status.success()
+    };
+    up.write_text(&manifest(declared, "first"));
+    up.start();
+    wait_for("ada, and nobody without a name", || {
+        works("put app/a 1 --user=ada:first") && !works("put app/a 1")
+    });
+    assert!(!works("put other 1 --user=ada:first"));
+
+    assert!(works("user grant-role ada root --user=root:r"));
+    wait_for("the role to be taken back", || {
+        !works("put other 1 --user=ada:first")
+    });
+    up.write_text(&manifest(declared, "second"));
+    wait_for("the new password", || works("get app/a --user=ada:second"));
+    assert!(!works("get app/a --user=ada:first"));
+
+    up.write_text(&manifest("{enabled: false}", "second"));
+    wait_for("auth to be off", || works("put other 1"));
+    assert!(works("user get ada"), "users are left to clients");
+    assert!(!up.log().contains("second"), "{}", up.log());
+}

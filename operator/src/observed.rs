@@ -37,6 +37,7 @@ pub struct Observed {
     pub budget_due: bool,
     /// The certificates of ports that are to be encrypted.
     pub encryption: Encryption,
+    pub auth: AuthView,
     pub now: UnixMs,
     pub entropy: Entropy,
 }
@@ -61,6 +62,17 @@ pub struct ObjectView {
     /// A newer version of the spec exists and cannot be read; the text names file, line and field.
     /// The pass works with the last good version.
     pub unreadable: Option<String>,
+}
+
+/// Users and roles, beside what the spec declares.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum AuthView {
+    /// They are left to clients.
+    Undeclared,
+    /// A password is not to be had; the text says why, and what to do.
+    PasswordMissing(String),
+    /// What is to be changed, in a member's words: "add user ada".
+    Differences(Seen<Vec<String>>),
 }
 
 /// Random numbers a pass may use up. They come from outside so that the planner has none.

@@ -5,14 +5,15 @@
 //! on status. A change that must wait for an operation is no error, since an error would keep that
 //! operation from ever ending: it becomes a warning, and the planner does the right thing.
 
+mod auth;
 mod flags;
 mod pods;
 
 use crate::certificates::Asked;
 use crate::crd::{
     ANNOTATION_RECOVER_QUORUM, ANNOTATION_ROTATE_CERTIFICATES, BootstrapSpec, KvCluster,
-    KvClusterSpec, NAME_LENGTH_MAX, NO_AUTH, NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS,
-    Plaintext, QUOTA_BYTES_MIN, REPLICAS_MAX, RESERVED_PREFIXES, RepairAction, RetentionPolicy,
+    KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS, Plaintext,
+    QUOTA_BYTES_MIN, REPLICAS_MAX, RESERVED_PREFIXES, RepairAction, RetentionPolicy,
     STORAGE_BYTES_MIN, ServiceSpec, ServiceType, TLS_OFF, TLS_ON, TlsMode, TrafficPolicy,
     UpdateStrategy,
 };
@@ -79,6 +80,7 @@ pub fn validate(
     flags::check_env(spec, &mut found);
     flags::check(spec, settings, &mut found);
     check_security(spec, &mut found);
+    auth::check(spec, &mut found);
     check_certificates(resource, record, &mut found);
     check_service(&spec.service, &mut found);
     check_unavailable(spec, &mut found);
@@ -499,7 +501,6 @@ fn check_unavailable(spec: &KvClusterSpec, found: &mut Findings) {
         .as_ref()
         .and_then(|spec| spec.restore.as_ref());
     let fields = [
-        ("spec.auth", spec.auth.as_ref(), NO_AUTH),
         ("spec.backup", spec.backup.as_ref(), NO_BACKUP),
         ("spec.bootstrap.restore", restore, NO_RESTORE),
         ("spec.monitoring", spec.monitoring.as_ref(), NO_MONITORING),

@@ -16,7 +16,7 @@ use crate::validate::{Invalid, validate};
 use serde_json::{Value, json};
 
 /// What this version does not do.
-const REFUSED: &[&str] = &["auth", "backup", "bootstrap.restore", "monitoring"];
+const REFUSED: &[&str] = &["backup", "bootstrap.restore", "monitoring"];
 
 /// Fields that are refused unless another is set, and that other one.
 const NEEDS: &[(&str, &str)] = &[
@@ -56,6 +56,11 @@ const NEEDS: &[(&str, &str)] = &[
 
 /// Fields whose effect neither the validated spec nor an object has, and the test that shows it.
 const ELSEWHERE: &[(&str, &str, &str)] = &[
+    (
+        "auth.",
+        "kubernetes/auth.rs",
+        "members_are_told_all_that_is_declared_before_clients_are_sent_to_them",
+    ),
     (
         "bootstrap.new",
         "fields.rs",
@@ -119,7 +124,10 @@ fn every_field_of_the_spec_has_an_effect_or_is_refused_by_name() {
     let leaves = leaves(&schema["properties"]["spec"], "");
     let mut wrong = Vec::new();
     for leaf in &leaves {
-        if ELSEWHERE.iter().any(|(path, _, _)| *path == leaf.path) {
+        if ELSEWHERE
+            .iter()
+            .any(|(path, _, _)| leaf.path.starts_with(path))
+        {
             continue;
         }
         let needs = NEEDS.iter().find(|(path, _)| leaf.path.starts_with(path));

@@ -159,7 +159,23 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {auth: {enabled: true}}",
-            "spec.auth: not available in this version; leave it out, and restrict access with",
+            "spec.auth.rootSecretName: is needed when auth is enabled",
+        ),
+        (
+            "spec: {auth: {enabled: false, users: [{name: root}]}}",
+            "spec.auth.users[0].name: `root` is built in",
+        ),
+        (
+            "spec: {auth: {enabled: false, roles: [{name: a}, {name: a}]}}",
+            "spec.auth.roles[1].name: `a` is there twice",
+        ),
+        (
+            "spec: {auth: {enabled: false, users: [{name: a, roles: [root, b]}]}}",
+            "spec.auth.users[0].roles: `b` is not declared",
+        ),
+        (
+            "spec: {auth: {enabled: false, roles: [{name: a, permissions: [{access: Read}]}]}}",
+            "spec.auth.roles[0].permissions[0]: exactly one of key, prefix",
         ),
         (
             "spec: {backup: {schedule: '0 3 * * *', onDelete: true}}",

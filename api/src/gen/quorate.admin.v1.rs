@@ -333,6 +333,69 @@ pub struct CanStopResponse {
     #[prost(uint64, tag = "5")]
     pub config_index: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareAuthRequest {
+    /// Only say what would be changed.
+    #[prost(bool, tag = "1")]
+    pub dry_run: bool,
+    /// Whether clients must be users.
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+    /// The user root has this password, and the role root. Absent: it stays as it is.
+    #[prost(string, optional, tag = "3")]
+    pub root_password: ::core::option::Option<::prost::alloc::string::String>,
+    /// All users but root. Absent: they stay as they are.
+    #[prost(message, optional, tag = "4")]
+    pub users: ::core::option::Option<DeclaredUsers>,
+    /// All roles but root. Absent: they stay as they are.
+    #[prost(message, optional, tag = "5")]
+    pub roles: ::core::option::Option<DeclaredRoles>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclaredUsers {
+    #[prost(message, repeated, tag = "1")]
+    pub all: ::prost::alloc::vec::Vec<DeclaredUser>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclaredUser {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent for a user who has only a certificate.
+    #[prost(string, optional, tag = "2")]
+    pub password: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclaredRoles {
+    #[prost(message, repeated, tag = "1")]
+    pub all: ::prost::alloc::vec::Vec<DeclaredRole>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclaredRole {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub permissions: ::prost::alloc::vec::Vec<DeclaredPermission>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclaredPermission {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// For all keys that begin with `key`.
+    #[prost(bool, tag = "2")]
+    pub prefix: bool,
+    #[prost(bool, tag = "3")]
+    pub reads: bool,
+    #[prost(bool, tag = "4")]
+    pub writes: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclareAuthResponse {
+    /// In their order, for people: "add the user ada".
+    #[prost(string, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum State {
@@ -835,6 +898,32 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "CanStop"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes users and roles what the request says, one change after the other. A call that is cut
+        /// off leaves some of them made, and the next makes the rest.
+        pub async fn declare_auth(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeclareAuthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareAuthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/DeclareAuth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "DeclareAuth"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -913,6 +1002,15 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::CanStopRequest>,
         ) -> std::result::Result<tonic::Response<super::CanStopResponse>, tonic::Status>;
+        /// Makes users and roles what the request says, one change after the other. A call that is cut
+        /// off leaves some of them made, and the next makes the rest.
+        async fn declare_auth(
+            &self,
+            request: tonic::Request<super::DeclareAuthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeclareAuthResponse>,
+            tonic::Status,
+        >;
     }
     /// One node, on the admin port.
     #[derive(Debug)]
@@ -1412,6 +1510,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CanStopSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/DeclareAuth" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeclareAuthSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::DeclareAuthRequest>
+                    for DeclareAuthSvc<T> {
+                        type Response = super::DeclareAuthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeclareAuthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::declare_auth(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeclareAuthSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -68,15 +68,115 @@ spec:
             description: "A Quorate cluster: a replicated key-value store that speaks the etcd v3 API."
             properties:
               auth:
-                description: Users and roles. Not available in this version.
+                description: |-
+                  Users and roles. What is declared here is set back when a client changes it. Default: all of
+                  it is left to clients, and stays as it is.
                 nullable: true
+                properties:
+                  enabled:
+                    description: >-
+                      Whether clients must be users, by a password or by the common name of their
+                      certificate.
+                    type: boolean
+                  roles:
+                    description: "All roles but `root`; any other is deleted. Default: roles are left to clients."
+                    items:
+                      description: A role.
+                      properties:
+                        name:
+                          description: Name of the role.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        permissions:
+                          description: What its users may do.
+                          items:
+                            description: >-
+                              Access to one key, or to all with a prefix. Exactly one of `key` and `prefix`
+                              must be set.
+                            properties:
+                              access:
+                                description: "`Read`, `Write` or `ReadWrite`."
+                                enum:
+                                - Read
+                                - Write
+                                - ReadWrite
+                                type: string
+                              key:
+                                description: One key.
+                                maxLength: 1024
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              prefix:
+                                description: All keys that begin with this. An empty prefix means all keys.
+                                maxLength: 1024
+                                nullable: true
+                                type: string
+                            required:
+                            - access
+                            type: object
+                          maxItems: 64
+                          type: array
+                      required:
+                      - name
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  rootSecretName:
+                    description: |-
+                      Name of the Secret whose key `password` holds the password of the user `root`. Required when
+                      `enabled` is true.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  users:
+                    description: "All users but `root`; any other is deleted. Default: users are left to clients."
+                    items:
+                      description: A user.
+                      properties:
+                        name:
+                          description: >-
+                            Name of the user. A client with this common name in its certificate is this
+                            user.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        roles:
+                          description: "Roles of the user: those of `spec.auth.roles`, or `root`."
+                          items:
+                            maxLength: 253
+                            type: string
+                          maxItems: 16
+                          type: array
+                        secretName:
+                          description: |-
+                            Name of the Secret whose key `password` holds the password. Default: the user has none, and
+                            needs a certificate.
+                          maxLength: 253
+                          minLength: 1
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                required:
+                - enabled
                 type: object
-                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
-                - message: >-
-                    not available in this version; leave it out, and restrict access with
-                    spec.tls.client.clientAuth and spec.networkPolicy.clientFrom
-                  rule: "false"
+                - message: "missing reference: rootSecretName"
+                  rule: "!self.enabled || has(self.rootSecretName)"
               autoCompaction:
                 default:
                   mode: Periodic

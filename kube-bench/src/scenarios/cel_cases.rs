@@ -223,8 +223,8 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.auth",
-        UNAVAILABLE,
-        r#"{"spec":{"auth":null}}"#,
+        "missing reference: rootSecretName",
+        r#"{"spec":{"auth":{"enabled":true,"rootSecretName":"s"}}}"#,
         r#"{"spec":{"auth":{"enabled":true}}}"#,
     ),
     new(

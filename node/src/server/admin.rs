@@ -2,6 +2,8 @@
 //!
 //! Must not know: sockets, what a change of the membership takes.
 
+use crate::kv::Interval;
+use crate::kv::auth::{Declared, DeclaredUser, Permission, ROOT};
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
     RequestError, Service, Shortage, Standing, Status, Terms,
@@ -152,6 +154,45 @@ impl Admin for AdminService {
             config_index: verdict.config_index,
         }))
     }
+
+    async fn declare_auth(
+        &self,
+        request: Request<pb::DeclareAuthRequest>,
+    ) -> Answer<pb::DeclareAuthResponse> {
+        let asked = request.get_ref();
+        let changes = call(&request).declare_auth(declared(asked.clone())?, asked.dry_run);
+        let changes = changes.await.map_err(wire)?;
+        Ok(Response::new(pb::DeclareAuthResponse { changes }))
+    }
+}
+
+fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {
+    let user = |user: pb::DeclaredUser| {
+        let (password, roles) = (user.password, user.roles.into_iter().collect());
+        (user.name, DeclaredUser { password, roles })
+    };
+    let permission = |it: pb::DeclaredPermission| Permission {
+        interval: match it.prefix {
+            true => Interval::prefix(it.key),
+            false => Interval::Key(it.key),
+        },
+        reads: it.reads,
+        writes: it.writes,
+    };
+    let role = |role: pb::DeclaredRole| {
+        let permissions = role.permissions.into_iter().map(permission);
+        (role.name, permissions.collect())
+    };
+    let declared = Declared {
+        enabled: asked.enabled,
+        root: asked.root_password,
+        users: (asked.users).map(|users| users.all.into_iter().map(user).collect()),
+        roles: (asked.roles).map(|roles| roles.all.into_iter().map(role).collect()),
+    };
+    if declared.users.iter().any(|users| users.contains_key(ROOT)) {
+        return Err(invalid("users names root", "give root_password instead"));
+    }
+    Ok(declared)
 }
 
 fn change(result: Result<Changed, AdminError>) -> Answer<pb::ChangeResponse> {

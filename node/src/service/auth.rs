@@ -30,6 +30,22 @@ impl Service {
         let mut rng = self.rng.lock();
         std::array::from_fn(|_| byte(rng.next_u64()))
     }
+
+    /// The work of hashing a password.
+    pub(super) fn hasher(
+        &self,
+        plain: String,
+    ) -> Result<impl FnOnce() -> Result<String, Status> + use<>, Status> {
+        if plain.len() > PASSWORD_BYTES_MAX {
+            let text = "bcrypt: password length exceeds 72 bytes";
+            return Err(Status::new(Code::Unknown, text));
+        }
+        let (cost, salt) = (self.config.bcrypt_cost, self.random(|random| random as u8));
+        Ok(move || match bcrypt::hash_with_salt(plain, cost, salt) {
+            Ok(hash) => Ok(hash.format_for_version(bcrypt::Version::TwoA)),
+            Err(error) => Err(Status::new(Code::Unknown, format!("bcrypt: {error}"))),
+        })
+    }
 }
 
 impl Client {
@@ -62,7 +78,7 @@ impl Client {
             .session(&Sha256::digest(secret).into(), service.unix_ms())
     }
 
-    async fn hashing<T: Send + 'static>(
+    pub(super) async fn hashing<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
@@ -132,28 +148,12 @@ impl Call<'_> {
     /// What is stored of a password.
     pub async fn hash_password(self, password: Password) -> Result<String, Status> {
         let _room = self.enter(Asked::AuthManagement).await?;
-        let plain = match password {
-            Password::Hashed(hash) => return Ok(hash),
-            Password::Plain(plain) => plain,
-        };
-        if plain.len() > PASSWORD_BYTES_MAX {
-            return Err(Status::new(
-                Code::Unknown,
-                "bcrypt: password length exceeds 72 bytes",
-            ));
-        }
-        let service = &self.client.service;
-        let (cost, salt) = (
-            service.config.bcrypt_cost,
-            service.random(|random| random as u8),
-        );
-        match self
-            .client
-            .hashing(move || bcrypt::hash_with_salt(plain, cost, salt))
-            .await?
-        {
-            Ok(hash) => Ok(hash.format_for_version(bcrypt::Version::TwoA)),
-            Err(error) => Err(Status::new(Code::Unknown, format!("bcrypt: {error}"))),
+        match password {
+            Password::Hashed(hash) => Ok(hash),
+            Password::Plain(plain) => {
+                let hash = self.client.service.hasher(plain)?;
+                self.client.hashing(hash).await?
+            }
         }
     }
 

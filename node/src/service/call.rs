@@ -16,6 +16,7 @@ use crate::member::{Handle, MemberStatus, Phase, RequestError};
 use crate::metrics::Metrics;
 use crate::settings::Settings;
 use prometheus::IntCounter;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -88,6 +89,9 @@ pub struct Service {
     pub(super) rng: Mutex<Box<dyn Rng>>,
     /// Passwords that are hashed at once: anybody may ask for that.
     pub(super) hashing: Arc<Semaphore>,
+    /// By user: the digest of a declared password with the hash that was stored then, and the hash
+    /// that the user is to have. An operator asks again and again, and bcrypt is slow on purpose.
+    pub(super) compared: Mutex<BTreeMap<String, ([u8; 32], String)>>,
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) timers: Timers,
@@ -113,6 +117,7 @@ impl Service {
             rng: Mutex::new(rng),
             hashing: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+            compared: Mutex::default(),
             hub: Mutex::default(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS

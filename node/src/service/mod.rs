@@ -15,6 +15,7 @@ mod auth;
 pub(crate) mod budget;
 mod call;
 mod cluster;
+mod declared_auth;
 mod dispatcher;
 mod election;
 pub mod errors;

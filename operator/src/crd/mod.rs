@@ -6,6 +6,7 @@
 //! a watch (H53); manifests are checked against the schema by `manifest`.
 
 mod access;
+mod auth;
 mod operation;
 mod rules;
 mod schema;
@@ -14,7 +15,8 @@ mod status;
 mod workload;
 
 pub use access::*;
-pub use rules::{NO_AUTH, NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
+pub use auth::*;
+pub use rules::{NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;
 pub use status::*;

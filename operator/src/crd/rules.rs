@@ -22,7 +22,6 @@ const fn rule(path: &'static [&'static str], rule: &'static str, message: &'stat
 }
 
 /// What this version does not do, and what to do instead.
-pub const NO_AUTH: &str = "not available in this version; leave it out, and restrict access with spec.tls.client.clientAuth and spec.networkPolicy.clientFrom";
 pub const NO_BACKUP: &str = "not available in this version; leave it out, and save all keys with `quorate list --values --output json`";
 pub const NO_MONITORING: &str = "not available in this version; leave it out, and install PodMonitor and alerts for all clusters with the chart's metrics.podMonitor and metrics.prometheusRule, or from deploy/kustomize/monitoring";
 pub const NO_RESTORE: &str =
@@ -121,7 +120,11 @@ pub(super) const RULES: &[CelRule] = &[
     rule(&["spec", "tls", "client"], HAS_ISSUER, HAS_ISSUER_MESSAGE),
     rule(&["spec", "tls", "peer"], USED, USED_MESSAGE),
     rule(&["spec", "tls", "client"], USED, USED_MESSAGE),
-    rule(&["spec", "auth"], NEVER, NO_AUTH),
+    rule(
+        &["spec", "auth"],
+        "!self.enabled || has(self.rootSecretName)",
+        "missing reference: rootSecretName",
+    ),
     rule(&["spec", "monitoring"], NEVER, NO_MONITORING),
     rule(&["spec", "backup"], NEVER, NO_BACKUP),
     rule(
@@ -194,6 +197,8 @@ const USED_MESSAGE: &str =
 
 /// Lists that server-side apply merges by a key.
 pub(super) const LIST_MAPS: &[(&[&str], &str)] = &[
+    (&["spec", "auth", "roles"], "name"),
+    (&["spec", "auth", "users"], "name"),
     (&["status", "members"], "ordinal"),
     (&["status", "conditions"], "type"),
 ];

@@ -18,6 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::access::{NetworkPolicySpec, ServiceSpec, TlsSpec};
+use super::auth::AuthSpec;
 use super::schema;
 use super::status::KvClusterStatus;
 use super::workload::{
@@ -155,9 +156,10 @@ pub struct KvClusterSpec {
     /// TLS of the members' ports.
     #[serde(default)]
     pub tls: TlsSpec,
-    /// Users and roles. Not available in this version.
+    /// Users and roles. What is declared here is set back when a client changes it. Default: all of
+    /// it is left to clients, and stays as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub auth: Option<Unavailable>,
+    pub auth: Option<AuthSpec>,
     /// The Service for clients, `<name>-client`.
     #[serde(default)]
     pub service: ServiceSpec,

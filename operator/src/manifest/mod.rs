@@ -7,8 +7,10 @@
 mod check;
 mod tree;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
+use k8s_openapi::api::core::v1::Secret;
 use serde_saphyr::Location;
 
 use crate::crd::{API_VERSION, KIND, KvCluster, schema};
@@ -105,6 +107,24 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
     let location = document.location;
     serde_json::from_value(document.into_json())
         .map_err(|error| ManifestError::at(file, location, "", error.to_string()))
+}
+
+/// The Secrets that stand beside the `KvCluster` of a manifest, by name. An error quotes no value.
+pub fn secrets(text: &str) -> Result<BTreeMap<String, Secret>, String> {
+    let documents: Vec<Tree> =
+        serde_saphyr::from_multiple(text).map_err(|_| "The manifest is not YAML.")?;
+    let is_secret = |document: &Tree| document.field("kind").and_then(Tree::text) == Some("Secret");
+    let read = |document: Tree| {
+        let line = document.location.line();
+        let secret: Secret = serde_json::from_value(document.into_json()).map_err(|_| {
+            format!(
+                "The Secret at line {line} cannot be read: it needs `apiVersion: v1`, and texts in \
+                 `stringData` or base64 in `data`."
+            )
+        })?;
+        Ok((secret.metadata.name.clone().unwrap_or_default(), secret))
+    };
+    documents.into_iter().filter(is_secret).map(read).collect()
 }
 
 /// The one document that is a `KvCluster`; documents of other kinds are left to others.

@@ -100,6 +100,10 @@ pub enum Reason {
     SettingsPending,
     /// A member cannot use the newest settings.
     SettingsRefused,
+    /// Whether users and roles are as declared is not known yet.
+    AuthPending,
+    /// A Secret that the spec names for a user holds no password that can be used.
+    PasswordMissing,
     Recovering,
     RecoveryRefused,
     StepFailed,
@@ -137,6 +141,8 @@ impl Reason {
             Reason::CertificatesRefused => "CertificatesRefused",
             Reason::SettingsPending => "SettingsPending",
             Reason::SettingsRefused => "SettingsRefused",
+            Reason::AuthPending => "AuthPending",
+            Reason::PasswordMissing => "PasswordMissing",
             Reason::Recovering => "Recovering",
             Reason::RecoveryRefused => "RecoveryRefused",
             Reason::StepFailed => "StepFailed",
@@ -175,6 +181,7 @@ impl Reason {
                 | Reason::ExpansionUnknown
                 | Reason::ShrinkRefused
                 | Reason::SettingsRefused
+                | Reason::PasswordMissing
                 | Reason::RecoveryRefused
                 | Reason::StepFailed
         )

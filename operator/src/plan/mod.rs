@@ -10,6 +10,7 @@
 //! PURE. Assumes that `Observed` was read in this pass and that a membership came from a
 //! linearizable read. Must not know: clients, clocks, randomness, files, pods, processes.
 
+mod auth;
 mod bootstrap;
 mod certificates;
 mod decision;
@@ -113,6 +114,7 @@ const RULES: &[Rule] = &[
     rule("identity", Asked::WhenIdle, identity::decide),
     rule("paused", Asked::WhenIdle, paused),
     rule("marks", Asked::WhileWaiting, marks::decide),
+    rule("auth", Asked::WhileWaiting, auth::decide),
     rule("recover", Asked::WhenIdle, recover::decide),
     rule("operation", Asked::WhenIdle, operation::decide),
     rule("requests", Asked::WhenIdle, requests::decide),

@@ -161,6 +161,11 @@ pub enum Step {
         member: MemberId,
         expected: u64,
     },
+    /// Have a member make users and roles what this pass has compared them with.
+    DeclareAuth {
+        /// What differed, for people.
+        changes: Vec<String>,
+    },
 }
 
 /// A latch: a fact that is written once and that the world cannot tell again.
@@ -239,6 +244,7 @@ impl Step {
             Step::Promote { .. } => "promote",
             Step::TransferLeader { .. } => "transfer-leader",
             Step::MemberRemove { .. } => "member-remove",
+            Step::DeclareAuth { .. } => "declare-auth",
         }
     }
 

@@ -10,10 +10,11 @@ use quorate_api::admin::v1::change_response::Outcome;
 use quorate_api::admin::v1::transfer_leader_response::Outcome as Transfer;
 
 use crate::ids::{MemberId, Slot};
-use crate::observed::{MembershipView, NodeState, NodeView, Observed, Seen};
+use crate::observed::{AuthView, MembershipView, NodeState, NodeView, Observed, Seen};
 use crate::plan::Step;
 use crate::record::{BootstrapState, Record};
 
+use super::auth::Declaration;
 use super::members::{
     Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members, settle,
 };
@@ -49,8 +50,8 @@ pub(super) fn who_can_say(
 }
 
 /// The member to send changes through: the leader, or else any.
-fn through(observed: &Observed) -> Result<Slot, Error> {
-    let view = observed.membership.known();
+fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
+    let view = membership.known();
     view.and_then(|view| {
         leader_slot(view).or_else(|| view.members.values().find_map(|member| member.slot))
     })
@@ -109,8 +110,48 @@ impl<A: Addresses> Members<A> {
                 let call = async |mut client: Client| client.join(request).await;
                 self.ask(*slot, CHANGE_TIMEOUT, call).await.map(drop)
             }
-            change => self.change(through(observed)?, change, name).await,
+            Step::DeclareAuth { changes: _ } => {
+                let declared = self.declare_auth(&observed.membership, false);
+                declared.await.map(drop)
+            }
+            change => {
+                self.change(through(&observed.membership)?, change, name)
+                    .await
+            }
         }
+    }
+
+    /// Has a member compare its users and roles with a declaration, or says why there is none.
+    pub async fn compare_auth(
+        &mut self,
+        membership: &Seen<MembershipView>,
+        declaration: Result<Declaration, String>,
+    ) -> AuthView {
+        self.declaration = declaration.clone().ok();
+        if let Err(why) = declaration {
+            return AuthView::PasswordMissing(why);
+        }
+        AuthView::Differences(match self.declare_auth(membership, true).await {
+            Ok(changes) => Seen::Known(changes),
+            Err(error) => Seen::Unknown(error.to_string()),
+        })
+    }
+
+    async fn declare_auth(
+        &mut self,
+        membership: &Seen<MembershipView>,
+        dry_run: bool,
+    ) -> Result<Vec<String>, Error> {
+        let Some(Declaration(request)) = self.declaration.clone() else {
+            return Err(Error::Conflict("no users are declared".to_owned()));
+        };
+        let request = pb::DeclareAuthRequest { dry_run, ..request };
+        let limit = match dry_run {
+            true => MEMBERSHIP_TIMEOUT,
+            false => CHANGE_TIMEOUT,
+        };
+        let call = async |mut client: Client| client.declare_auth(request).await;
+        Ok(self.ask(through(membership)?, limit, call).await?.changes)
     }
 
     /// Changes the membership or its leader, by way of a member.
@@ -188,7 +229,7 @@ impl<A: Addresses> Members<A> {
         let request = pb::CanStopRequest { member_id };
         let call = async |mut client: Client| client.can_stop(request).await;
         let answer = self
-            .ask(through(observed)?, MEMBERSHIP_TIMEOUT, call)
+            .ask(through(&observed.membership)?, MEMBERSHIP_TIMEOUT, call)
             .await?;
         match answer.can_stop {
             true => Ok(()),

@@ -20,6 +20,7 @@ use crate::observed::{
     LogEnd, MemberView, MembershipView, NodeState, NodeView, PortCertificate, Refusing, Role, Seen,
     SettingsView, Shortage,
 };
+use crate::platform::auth::Declaration;
 use crate::platform::doors::{self, Connection, now};
 
 pub(super) type Client = AdminClient<Connection>;
@@ -83,6 +84,8 @@ pub(super) struct Members<A> {
     /// By URL: a slot that has moved gets another connection.
     channels: BTreeMap<String, Connection>,
     security: Security,
+    /// What users and roles were last compared with.
+    pub declaration: Option<Declaration>,
 }
 
 /// What a node says of itself, and which process it is.
@@ -100,6 +103,7 @@ impl<A: Addresses> Members<A> {
             addresses,
             channels: BTreeMap::new(),
             security: Security::Plain,
+            declaration: None,
         }
     }
 

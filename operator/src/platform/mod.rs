@@ -1,5 +1,6 @@
 //! The places a cluster can live: each turns observation and steps into reads and effects.
 
+mod auth;
 mod calls;
 pub(crate) mod doors;
 pub mod kubernetes;

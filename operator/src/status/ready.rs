@@ -10,7 +10,7 @@ use super::conditions::{
 };
 use super::{Inputs, quorum_state, room, steps};
 use crate::ids::MemberId;
-use crate::observed::Seen;
+use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, Reason};
 use crate::record::OperationKind;
 
@@ -100,7 +100,13 @@ fn unfinished(inputs: &Inputs) -> Option<Said> {
         let message = format!("Ordinal {slot} runs {version}, {target} is wanted.");
         return Some(("Updating", message));
     }
-    let note = noted(inputs, &[Reason::SettingsPending])?;
+    if let AuthView::Differences(Seen::Known(changes)) = &inputs.observed.auth
+        && let Some(change) = changes.first()
+    {
+        let message = format!("Users and roles are not as spec.auth says yet; next: {change}.");
+        return Some((Reason::AuthPending.name(), message));
+    }
+    let note = noted(inputs, &[Reason::SettingsPending, Reason::AuthPending])?;
     Some((note.reason.name(), note.message.clone()))
 }
 

@@ -47,5 +47,6 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::Promote { member, .. } => format!("Making member {member} a voter"),
         Step::TransferLeader { to, .. } => format!("Moving leadership to member {to}"),
         Step::MemberRemove { member, .. } => format!("Removing member {member} from the cluster"),
+        Step::DeclareAuth { .. } => "Changing users and roles".to_owned(),
     }
 }

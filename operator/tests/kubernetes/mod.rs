@@ -3,6 +3,7 @@
 
 use crate::sim::api;
 
+mod auth;
 mod certificates;
 mod clocks;
 mod hazards;

@@ -100,6 +100,8 @@ pub struct Group {
     pub stale: BTreeSet<u8>,
     /// By slot: how far the clock of its node is ahead, s.
     pub ahead_s: BTreeMap<u8, i64>,
+    /// The users and roles that it was last told to have.
+    pub auth: Option<pb::DeclareAuthRequest>,
 }
 
 impl Group {
@@ -544,6 +546,20 @@ impl Admin for Node {
                 ..pb::CanStopResponse::default()
             }))
         })
+    }
+
+    async fn declare_auth(
+        &self,
+        request: Request<pb::DeclareAuthRequest>,
+    ) -> Answer<pb::DeclareAuthResponse> {
+        let (mut group, mut request) = (self.quorum()?, request.into_inner());
+        let dry_run = std::mem::take(&mut request.dry_run);
+        let differs = group.auth.as_ref() != Some(&request);
+        if !dry_run {
+            group.auth = Some(request);
+        }
+        let changes = Vec::from_iter(differs.then(|| "change something".to_owned()));
+        Ok(Response::new(pb::DeclareAuthResponse { changes }))
     }
 }
 

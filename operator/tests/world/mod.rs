@@ -412,6 +412,7 @@ impl World {
             membership: self.membership(),
             objects_due: Seen::Known(self.objects_due.clone()),
             budget_due: false,
+            auth: crate::observed::AuthView::Undeclared,
             encryption: self.encryption.clone(),
             now: UnixMs(self.now),
             entropy: Entropy {

@@ -2,9 +2,11 @@
 //!
 //! Must not know: passwords, tokens, which call needs which right.
 
+mod declared;
 mod sessions;
 mod types;
 
+pub use declared::{Declared, DeclaredUser};
 pub(super) use sessions::Sessions;
 pub use types::*;
 

@@ -134,7 +134,8 @@ impl Kubernetes {
             | Step::Join { .. }
             | Step::Promote { .. }
             | Step::TransferLeader { .. }
-            | Step::MemberRemove { .. } => {
+            | Step::MemberRemove { .. }
+            | Step::DeclareAuth { .. } => {
                 let name = |slot| live.names.pod(slot);
                 let members = self.members()?;
                 Ok(members.call(&observation.observed, step, name).await?)

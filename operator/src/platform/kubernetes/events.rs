@@ -82,6 +82,10 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             let note = format!("Leadership moves from member {from} to member {to}.");
             Said::normal("LeaderTransferred", note).of(*to, before)
         }
+        Step::DeclareAuth { changes } => {
+            let note = format!("Changed to match spec.auth: {}.", changes.join("; "));
+            Said::normal("AuthChanged", note)
+        }
         Step::StopSlot { slot, asking, .. } => of_stop(*slot, asking.is_some(), before),
         Step::SetSlots { was: None, .. } if is_bootstrapped(before) => Said::normal(
             "StatefulSetRecreated",

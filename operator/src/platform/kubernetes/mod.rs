@@ -18,6 +18,7 @@
 
 mod access;
 mod apply;
+mod auth;
 mod claims;
 mod clock;
 mod drift;

@@ -70,13 +70,13 @@ impl Kubernetes {
         let now_s = now.0 / 1000;
         let begun = secure && (left || record.is_bootstrapped());
         let there = (set.known().filter(|_| begun), &pods, &nodes);
-        let wanted = &cluster.spec.tls;
         let tls = self
-            .tls_in_force((&names, wanted), &mut secrets, there, now_s)
+            .tls_in_force((&names, &cluster.spec.tls), &mut secrets, there, now_s)
             .await;
         let lives = (&slots, &pods, &nodes);
         let encryption = encryption(&secrets, (&cluster, &names, &tls), (&record, lives), now_s);
         let membership = self.read_membership(&record, &slots, &nodes).await;
+        let auth = self.read_auth(&cluster.spec, &membership).await;
         let mut live = LiveObjects {
             names,
             set,
@@ -103,6 +103,7 @@ impl Kubernetes {
             budget_due: is_budget_due(&live.rendered, &objects_due),
             objects_due,
             encryption,
+            auth,
             now,
             entropy: entropy(),
         };

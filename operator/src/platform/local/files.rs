@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -27,6 +28,9 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let wrong = |error| Error::io("cannot write", path, error);
     let fresh = fresh_name(path);
     let mut file = File::create(&fresh).map_err(wrong)?;
+    // The state has a copy of the manifest, and that may hold passwords.
+    let private = fs::Permissions::from_mode(0o600);
+    file.set_permissions(private).map_err(wrong)?;
     file.write_all(bytes).map_err(wrong)?;
     file.sync_all().map_err(wrong)?;
     fs::rename(&fresh, path).map_err(wrong)?;

@@ -14,11 +14,13 @@ use tokio::time::timeout;
 use crate::certificates::Encryption;
 use crate::crd::{KvCluster, KvClusterStatus};
 use crate::ids::{Slot, SlotUid};
+use crate::manifest;
 use crate::observed::{
-    LifeState, LifeView, MembershipView, NodeState, NodeView, ObjectView, Observed, Pending, Seen,
-    SlotsView, VolumeView,
+    AuthView, LifeState, LifeView, MembershipView, NodeState, NodeView, ObjectView, Observed,
+    Pending, Seen, SlotsView, VolumeView,
 };
 use crate::plan::Step;
+use crate::platform::auth::declaration;
 use crate::platform::calls::{leader_slot, who_can_say};
 use crate::platform::doors::{entropy, now};
 use crate::platform::members::{Answer, IDENTITY_TIMEOUT};
@@ -222,6 +224,16 @@ impl Platform for Local {
         let record = self.state.status.record();
         let nodes = self.nodes().await;
         let membership = self.membership(&record, &nodes).await;
+        let auth = match &cluster.spec.auth {
+            Some(spec) => {
+                let secrets = manifest::secrets(&self.state.manifest);
+                let declaration = secrets.and_then(|secrets| declaration(spec, &secrets));
+                let declaration = declaration
+                    .map_err(|why| format!("{why} Here Secrets are documents of the manifest."));
+                self.admin.compare_auth(&membership, declaration).await
+            }
+            None => AuthView::Undeclared,
+        };
         let volumes = match self.volumes() {
             Ok(volumes) => Seen::Known(volumes),
             Err(error) => Seen::Unknown(error.to_string()),
@@ -254,6 +266,7 @@ impl Platform for Local {
             membership,
             objects_due: Seen::Known(Vec::new()),
             encryption: Encryption::NotOffered,
+            auth,
             budget_due: false,
             now: now(),
             entropy: entropy(),
@@ -318,7 +331,8 @@ impl Platform for Local {
             | Step::Join { .. }
             | Step::Promote { .. }
             | Step::TransferLeader { .. }
-            | Step::MemberRemove { .. } => {
+            | Step::MemberRemove { .. }
+            | Step::DeclareAuth { .. } => {
                 let cluster = self.state.name.clone();
                 let name = |slot| format!("{cluster}-{slot}");
                 Ok(self.admin.call(&seen.observed, step, name).await?)

@@ -162,7 +162,7 @@ impl Kubernetes {
         Ok(Delivered { name, secret, ca })
     }
 
-    async fn read_secret(&self, name: &str) -> Result<Option<Secret>, Error> {
+    pub(in super::super) async fn read_secret(&self, name: &str) -> Result<Option<Secret>, Error> {
         let doing = format!("Secret {name} cannot be read");
         call(&doing, self.secrets().get_opt(name)).await
     }

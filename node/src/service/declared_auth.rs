@@ -1,0 +1,68 @@
+//! Users and roles as an operator declares them. The admin port vouches for the caller, who needs
+//! no user: it could add a member of its own just as well.
+
+use super::call::Call;
+use super::errors::{Code, Status};
+use crate::kv::Op;
+use crate::kv::auth::Declared;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Call<'_> {
+    /// Makes users and roles what is declared, or with `dry_run` only compares. Returns the changes
+    /// in words.
+    pub async fn declare_auth(
+        self,
+        mut declared: Declared,
+        dry_run: bool,
+    ) -> Result<Vec<String>, Status> {
+        let service = &self.client.service;
+        service.handle.read_barrier().await?;
+        let auth = service.reader()?.auth();
+        let mut users = BTreeSet::new();
+        for (user, password) in declared.passwords() {
+            let stored = auth.user(user).ok().and_then(|user| user.hash.clone());
+            *password = self.hash_for(user, password.clone(), stored).await?;
+            users.insert(user);
+        }
+        (service.compared.lock()).retain(|user, _| users.contains(user.as_str()));
+        let changes = auth.changes_to(&declared);
+        for change in changes.iter().filter(|_| !dry_run) {
+            let applied = service.handle.propose(Op::Auth(change.clone())).await?;
+            if let Err(error) = applied.result {
+                let text = format!("cannot {change}: {}", Status::from(error).message);
+                return Err(Status::new(Code::FailedPrecondition, text));
+            }
+            tracing::info!(%change, by = %self.client.caller, "auth changed as declared");
+        }
+        Ok(changes.iter().map(ToString::to_string).collect())
+    }
+
+    /// The stored hash if it is of this password, or else a new one.
+    async fn hash_for(
+        self,
+        user: &str,
+        password: String,
+        stored: Option<String>,
+    ) -> Result<String, Status> {
+        let (service, user) = (Arc::clone(&self.client.service), user.to_owned());
+        let salt = Sha256::digest(stored.as_deref().unwrap_or_default());
+        let digest = Sha256::new_with_prefix(salt).chain_update(&password);
+        let digest: [u8; 32] = digest.finalize().into();
+        if let Some((known, hash)) = service.compared.lock().get(&user)
+            && *known == digest
+        {
+            return Ok(hash.clone());
+        }
+        let fresh = service.hasher(password.clone())?;
+        // Remembered also when the caller has given up: its next call gets further.
+        let compare = move || {
+            let same = stored.filter(|hash| bcrypt::verify(password, hash).unwrap_or(false));
+            let hash = same.map_or_else(fresh, Ok)?;
+            service.compared.lock().insert(user, (digest, hash.clone()));
+            Ok(hash)
+        };
+        self.client.hashing(compare).await?
+    }
+}

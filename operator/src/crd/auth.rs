@@ -1,0 +1,89 @@
+//! Who may do what with the keys: users and roles.
+//!
+//! Must not know: passwords, which are in Secrets.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Users and roles.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct AuthSpec {
+    /// Whether clients must be users, by a password or by the common name of their certificate.
+    pub enabled: bool,
+    /// Name of the Secret whose key `password` holds the password of the user `root`. Required when
+    /// `enabled` is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub root_secret_name: Option<String>,
+    /// All users but `root`; any other is deleted. Default: users are left to clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<Vec<UserSpec>>,
+    /// All roles but `root`; any other is deleted. Default: roles are left to clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roles: Option<Vec<RoleSpec>>,
+}
+
+/// A user.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct UserSpec {
+    /// Name of the user. A client with this common name in its certificate is this user.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Name of the Secret whose key `password` holds the password. Default: the user has none, and
+    /// needs a certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+    /// Roles of the user: those of `spec.auth.roles`, or `root`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 253)))]
+    pub roles: Vec<String>,
+}
+
+/// A role.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct RoleSpec {
+    /// Name of the role.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// What its users may do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub permissions: Vec<PermissionSpec>,
+}
+
+/// Access to one key, or to all with a prefix. Exactly one of `key` and `prefix` must be set.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct PermissionSpec {
+    /// `Read`, `Write` or `ReadWrite`.
+    pub access: KeyAccess,
+    /// One key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1))]
+    pub key: Option<String>,
+    /// All keys that begin with this. An empty prefix means all keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+}
+
+/// What may be done with keys.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyAccess {
+    /// Get and watch.
+    Read,
+    /// Put and delete.
+    Write,
+    /// Both.
+    ReadWrite,
+}
+
+impl AuthSpec {
+    /// The Secrets that it names, root's first.
+    pub fn secret_names(&self) -> impl Iterator<Item = &String> {
+        let of_users = self.users.iter().flatten().flat_map(|it| &it.secret_name);
+        self.root_secret_name.iter().chain(of_users)
+    }
+}

@@ -1,0 +1,92 @@
+//! `spec.auth` with the passwords of its Secrets, as a member is told it.
+//!
+//! Must not know: where Secrets are kept.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Secret;
+use quorate_api::admin::v1 as pb;
+
+use crate::crd::{AuthSpec, KeyAccess, PermissionSpec, RoleSpec, UserSpec};
+
+/// The key of a Secret of the type `kubernetes.io/basic-auth`.
+const PASSWORD: &str = "password";
+/// bcrypt takes no more.
+const PASSWORD_BYTES_MAX: usize = 72;
+
+/// Holds passwords, and so shows nothing of itself.
+#[derive(Clone)]
+pub(super) struct Declaration(pub pb::DeclareAuthRequest);
+
+impl std::fmt::Debug for Declaration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Declaration")
+    }
+}
+
+/// `secrets` are those that exist, by name. An error is a sentence with the remedy.
+pub(super) fn declaration(
+    spec: &AuthSpec,
+    secrets: &BTreeMap<String, Secret>,
+) -> Result<Declaration, String> {
+    let password = |name: &Option<String>| {
+        let of_secret = |name: &String| {
+            password(secrets.get(name)).map_err(|why| {
+                format!(
+                    "Secret {name}, which spec.auth names, {why}. It needs a key `{PASSWORD}` of 1 \
+                     to {PASSWORD_BYTES_MAX} bytes; until then no user or role is changed."
+                )
+            })
+        };
+        name.as_ref().map(of_secret).transpose()
+    };
+    let user = |user: &UserSpec| {
+        Ok(pb::DeclaredUser {
+            name: user.name.clone(),
+            password: password(&user.secret_name)?,
+            roles: user.roles.clone(),
+        })
+    };
+    let root_password = password(&spec.root_secret_name)?;
+    let users = spec.users.as_ref();
+    let users = users.map(|all| all.iter().map(user).collect::<Result<_, String>>());
+    let roles = spec
+        .roles
+        .as_ref()
+        .map(|all| all.iter().map(role).collect());
+    Ok(Declaration(pb::DeclareAuthRequest {
+        dry_run: false,
+        enabled: spec.enabled,
+        root_password,
+        users: users.transpose()?.map(|all| pb::DeclaredUsers { all }),
+        roles: roles.map(|all| pb::DeclaredRoles { all }),
+    }))
+}
+
+fn password(secret: Option<&Secret>) -> Result<String, &'static str> {
+    let secret = secret.ok_or("does not exist")?;
+    let typed = secret.string_data.as_ref().and_then(|it| it.get(PASSWORD));
+    let stored = secret.data.as_ref().and_then(|it| it.get(PASSWORD));
+    let bytes = typed.map(String::as_bytes).or(stored.map(|it| &*it.0));
+    match str::from_utf8(bytes.unwrap_or_default()) {
+        Err(_) => Err("has a password that is not UTF-8"),
+        Ok("") => Err("has no password"),
+        Ok(text) if text.len() > PASSWORD_BYTES_MAX => Err("has a password that is too long"),
+        // Nobody who types it would send that, and an application that reads the Secret would.
+        Ok(text) if text.ends_with('\n') => Err("has a password that ends with a line break"),
+        Ok(text) => Ok(text.to_owned()),
+    }
+}
+
+fn role(role: &RoleSpec) -> pb::DeclaredRole {
+    let permission = |it: &PermissionSpec| pb::DeclaredPermission {
+        key: (it.prefix.clone().or(it.key.clone()).unwrap_or_default()).into(),
+        prefix: it.prefix.is_some(),
+        reads: it.access != KeyAccess::Write,
+        writes: it.access != KeyAccess::Read,
+    };
+    pb::DeclaredRole {
+        name: role.name.clone(),
+        permissions: role.permissions.iter().map(permission).collect(),
+    }
+}

@@ -1,0 +1,39 @@
+//! The Secrets that `spec.auth` names are read, and a member compares.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use k8s_openapi::api::core::v1::Secret;
+
+use super::Error;
+use super::platform::Kubernetes;
+use crate::crd::{AuthSpec, KvClusterSpec};
+use crate::observed::{AuthView, MembershipView, Seen};
+use crate::platform::auth::declaration;
+
+impl Kubernetes {
+    pub(super) async fn read_auth(
+        &mut self,
+        spec: &KvClusterSpec,
+        membership: &Seen<MembershipView>,
+    ) -> AuthView {
+        let Some(spec) = &spec.auth else {
+            return AuthView::Undeclared;
+        };
+        let unknown = |why: String| AuthView::Differences(Seen::Unknown(why));
+        match (self.read_passwords(spec).await, &mut self.members) {
+            (Ok(secrets), Some(members)) => {
+                let declaration = declaration(spec, &secrets);
+                members.compare_auth(membership, declaration).await
+            }
+            (Ok(_), None) => unknown("the pods could not be read".to_owned()),
+            (Err(error), _) => AuthView::PasswordMissing(format!("{error}.")),
+        }
+    }
+
+    async fn read_passwords(&self, spec: &AuthSpec) -> Result<BTreeMap<String, Secret>, Error> {
+        let secrets = try_join_all(spec.secret_names().map(|name| self.read_secret(name))).await?;
+        let named = spec.secret_names().cloned().zip(secrets);
+        Ok(named.filter_map(|(name, it)| Some((name, it?))).collect())
+    }
+}

@@ -1,0 +1,60 @@
+//! Users and roles: every name once, and no role that nobody declares.
+
+use std::collections::BTreeSet;
+
+use super::Findings;
+use crate::crd::{KvClusterSpec, TlsMode};
+
+const ROOT: &str = "root";
+
+pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
+    let Some(auth) = &spec.auth else { return };
+    if auth.enabled && auth.root_secret_name.is_none() {
+        let problem = "is needed when auth is enabled; name a Secret with the key `password`";
+        found.refuse("spec.auth.rootSecretName", problem);
+    }
+    let (users, roles) = (auth.users.iter().flatten(), auth.roles.iter().flatten());
+    names("users", users.clone().map(|user| &*user.name), found);
+    let declared = names("roles", roles.clone().map(|role| &*role.name), found);
+    for (index, user) in users.enumerate() {
+        for role in user
+            .roles
+            .iter()
+            .filter(|role| !declared.contains(&***role))
+        {
+            let problem = format!("`{role}` is not declared; add it to spec.auth.roles");
+            found.refuse(format!("spec.auth.users[{index}].roles"), problem);
+        }
+    }
+    for (index, role) in roles.enumerate() {
+        for (at, permission) in role.permissions.iter().enumerate() {
+            if permission.key.is_some() == permission.prefix.is_some() {
+                let path = format!("spec.auth.roles[{index}].permissions[{at}]");
+                found.refuse(path, "exactly one of key, prefix is needed");
+            }
+        }
+    }
+    if auth.enabled && spec.tls.peer.mode == TlsMode::Disabled {
+        found.warn(
+            "spec.auth: without spec.tls.peer, whoever reaches the peer or admin port needs no \
+             user, and passwords travel there in the clear",
+        );
+    }
+}
+
+/// The names of a list, and root.
+fn names<'a>(
+    list: &str,
+    all: impl Iterator<Item = &'a str>,
+    found: &mut Findings,
+) -> BTreeSet<&'a str> {
+    let mut names = BTreeSet::from([ROOT]);
+    for (index, name) in all.enumerate().filter(|(_, name)| !names.insert(name)) {
+        let problem = match name {
+            ROOT => "`root` is built in; leave it out".to_owned(),
+            _ => format!("`{name}` is there twice; keep one"),
+        };
+        found.refuse(format!("spec.auth.{list}[{index}].name"), problem);
+    }
+    names
+}
