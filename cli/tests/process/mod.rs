@@ -4,6 +4,7 @@
 mod coordination;
 mod directories;
 pub mod harness;
+mod histories;
 mod kill;
 mod metrics;
 mod moving;

@@ -40,7 +40,7 @@ impl Gap {
     clippy::disallowed_methods,
     reason = "the clients' own time is measured"
 )]
-fn now() -> Instant {
+pub fn now() -> Instant {
     Instant::now()
 }
 
