@@ -28,6 +28,7 @@ const MASKED_LINES: &[&str] = &[
     "\"Hash\" : ",
     "\"Took\" : ",
     "took = ",
+    "]. took ",
 ];
 /// The same as headings of a table.
 const MASKED_COLUMNS: &[&str] = &[
@@ -123,6 +124,10 @@ fn text_line(line: &str, columns: &[usize]) -> String {
     });
     if let Some(cut) = cut {
         return cut;
+    }
+    if let Some((head, rest)) = line.split_once("remaining(") {
+        let rest = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        return format!("{head}remaining(*{rest}");
     }
     // The widths of columns follow from what is in them, so the frame of a masked table goes, too.
     if !columns.is_empty() {

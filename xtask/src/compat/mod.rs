@@ -4,6 +4,7 @@
 //! The scripts are `xtask/compat/*.txt`; `script` documents how they are written, `mask` what may
 //! differ. `QUORATE_BIN` names a binary to compare instead of building one.
 
+mod coverage;
 pub mod differential;
 mod gateway;
 mod generated;
@@ -54,6 +55,7 @@ pub fn run(filter: &str) -> Result<()> {
         first: &[],
         more: PATIENT,
     };
+    coverage::check(&tools.etcdctl)?;
     let dir = std::env::temp_dir().join(format!("quorate-compat-{}", std::process::id()));
     let compared = compare(filter, &tools.etcdctl, [&etcd, &quorate], &dir);
     let _ = std::fs::remove_dir_all(&dir);
@@ -127,13 +129,13 @@ fn play_once(
     let started = Instant::now();
     let mut cluster = Cluster::start(server, &dir.join(server.name), BASE_PORT)?;
     let all: Vec<String> = (0..3).map(|slot| cluster.endpoint(slot)).collect();
-    let mut player = Player::new(etcdctl, &all)?;
+    let mut player = Player::new(etcdctl, &all, dir.join("file"))?;
     let mut exchanges = Vec::new();
     for step in script {
         match step {
             Step::Run(command) => exchanges.push(Exchange {
                 line: command.line.clone(),
-                printed: player.run(command)?,
+                printed: player.run(command).context(command.line.clone())?,
             }),
             Step::Endpoint(slot) => player.endpoints = cluster.endpoint(*slot),
             Step::All => player.endpoints = all.join(","),

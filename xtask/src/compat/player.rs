@@ -6,9 +6,10 @@ use super::script::{self, Command};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command as Process, Stdio};
+use std::process::{Child, Command as Process, Stdio};
+use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 /// How long a cluster may take to come to rest: etcd's slowest timer is 5 s, a machine may be busy.
@@ -38,6 +39,21 @@ pub struct Player {
     added: Added,
     /// Endpoints of members that were killed.
     dead: BTreeSet<String>,
+    /// The ID of the lease granted last.
+    lease: String,
+    /// Where commands may write.
+    file: PathBuf,
+    /// Commands that run until the script ends.
+    beside: Vec<Child>,
+}
+
+impl Drop for Player {
+    fn drop(&mut self) {
+        for child in &mut self.beside {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
 }
 
 /// One line of `member list`.
@@ -53,13 +69,16 @@ pub struct Member {
 
 impl Player {
     /// Waits until the cluster, which has just started, is at rest.
-    pub fn new(etcdctl: &Path, all: &[String]) -> Result<Self> {
+    pub fn new(etcdctl: &Path, all: &[String], file: PathBuf) -> Result<Self> {
         let mut player = Self {
             etcdctl: etcdctl.to_path_buf(),
             endpoints: all.first().cloned().unwrap_or_default(),
             first: all.to_vec(),
             added: Added::default(),
             dead: BTreeSet::new(),
+            lease: String::new(),
+            file,
+            beside: Vec::new(),
         };
         player.wait_started(all.len())?;
         let members = player.members()?.into_iter();
@@ -81,11 +100,14 @@ impl Player {
         }
         let line = self.substitute(&command.line)?;
         let mut words = script::words(&line)?;
+        // What follows `--` is another program's.
+        let end = words.iter().position(|word| word == "--");
+        let end = end.unwrap_or(words.len());
         if !line.contains("--endpoints") {
-            words.push(format!("--endpoints={}", self.endpoints).into());
+            words.insert(end, format!("--endpoints={}", self.endpoints).into());
         }
         if !line.contains("--command-timeout") {
-            words.push(COMMAND_TIMEOUT.into());
+            words.insert(end, COMMAND_TIMEOUT.into());
         }
         let mut child = Process::new(&self.etcdctl)
             .args(&words)
@@ -95,18 +117,23 @@ impl Player {
             .spawn()
             .with_context(|| format!("cannot start etcdctl for: {line}"))?;
         // A command that fails early does not read its input.
-        let _ = child
-            .stdin
-            .take()
-            .context("no stdin")?
-            .write_all(&command.input);
-        let output = child.wait_with_output()?;
-        let printed = format!(
-            "{}{}exit {}\n",
-            mask::output(&String::from_utf8_lossy(&output.stdout)),
-            mask::errors(&String::from_utf8_lossy(&output.stderr)),
-            output.status.code().unwrap_or(-1)
-        );
+        let mut input = child.stdin.take().context("no stdin")?;
+        let _ = input.write_all(&command.input);
+        let printed = match command.lines {
+            Some(0) => {
+                self.beside.push(child);
+                return Ok(String::new());
+            }
+            Some(count) => first_lines(child, count)?,
+            None => {
+                drop(input);
+                all_output(child)?
+            }
+        };
+        if let Some((id, _)) = printed.split_once(" granted with TTL") {
+            self.lease = id.trim_start_matches("lease ").to_owned();
+            self.added.learn(&self.lease);
+        }
         if line.starts_with("member ") {
             for member in self.members()? {
                 self.added.learn(&member.id);
@@ -181,8 +208,10 @@ impl Player {
     }
 
     fn substitute(&self, line: &str) -> Result<String> {
+        let line = line.replace("{lease}", &self.lease);
+        let mut line = line.replace("{file}", &self.file.to_string_lossy());
         if !line.contains('{') {
-            return Ok(line.to_owned());
+            return Ok(line);
         }
         let members = self.members()?;
         let leader = members
@@ -208,7 +237,6 @@ impl Player {
             values.insert(format!("{{{name}}}"), &member.id);
             values.insert(format!("{{{name}-endpoint}}"), &member.endpoint);
         }
-        let mut line = line.to_owned();
         for (name, value) in values {
             line = line.replace(&name, value);
         }
@@ -250,5 +278,32 @@ impl Player {
             .output()
             .context("cannot start etcdctl")?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+fn all_output(child: Child) -> Result<String> {
+    let output = child.wait_with_output()?;
+    Ok(format!(
+        "{}{}exit {}\n",
+        mask::output(&String::from_utf8_lossy(&output.stdout)),
+        mask::errors(&String::from_utf8_lossy(&output.stderr)),
+        output.status.code().unwrap_or(-1)
+    ))
+}
+
+/// Kills the command when it has printed so many lines. Fewer are a mistake, also on both servers.
+fn first_lines(mut child: Child, count: usize) -> Result<String> {
+    let lines = BufReader::new(child.stdout.take().context("no stdout")?).lines();
+    let (done, read) = sync_channel(1);
+    std::thread::spawn(move || done.send(Vec::from_iter(lines.map_while(Result::ok).take(count))));
+    let lines = read.recv_timeout(REST_TIMEOUT);
+    child.kill()?;
+    let errors = child.wait_with_output()?.stderr;
+    match lines {
+        Ok(lines) if lines.len() == count => Ok(lines.iter().map(|it| mask::output(it)).collect()),
+        lines => bail!(
+            "not {count} lines but {lines:?}: {}",
+            String::from_utf8_lossy(&errors)
+        ),
     }
 }

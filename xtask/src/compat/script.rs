@@ -12,6 +12,8 @@
 //! script is played again. `{m1}` is a member's ID, `{m1-endpoint}` its address; so are `leader`,
 //! `follower` and `new` (added, not started).
 //! `~` before a command masks every ID in its output: for answers that tell who leads.
+//! `&N` before a command that does not end by itself kills it after N lines of output; after `&0` it
+//! runs beside the rest of the script. `{lease}` is the lease granted last, `{file}` a file to write.
 
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
@@ -44,6 +46,8 @@ pub struct Command {
     pub input: Vec<u8>,
     /// Whether all IDs in the output are masked.
     pub masked: bool,
+    /// After how many lines of output it is killed; 0: at the end of the script.
+    pub lines: Option<usize>,
 }
 
 /// Reads a script.
@@ -70,12 +74,16 @@ pub fn parse(text: &str) -> Result<Vec<Step>> {
 fn step(line: &str) -> Result<Step> {
     let Some(directive) = line.strip_prefix('@') else {
         let masked = line.starts_with('~');
-        let line = line.trim_start_matches('~').trim().to_owned();
-        let input = Vec::new();
+        let line = line.trim_start_matches('~').trim();
+        let (lines, line) = match line.strip_prefix('&').and_then(|it| it.split_once(' ')) {
+            Some((lines, line)) => (Some(lines.parse()?), line),
+            None => (None, line),
+        };
         return Ok(Step::Run(Command {
-            line,
-            input,
+            line: line.to_owned(),
+            input: Vec::new(),
             masked,
+            lines,
         }));
     };
     Ok(match directive.split_once(' ').unwrap_or((directive, "")) {
@@ -161,6 +169,7 @@ mod tests {
             line: "put a".to_owned(),
             input: b"one\n\n\xffababab".to_vec(),
             masked: true,
+            lines: None,
         };
         assert_eq!(script, [Step::Run(command), Step::Kill(2)]);
         assert!(parse("< input\n").is_err());

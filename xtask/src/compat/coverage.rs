@@ -1,0 +1,73 @@
+//! Every command of etcdctl, and each of its flags, stands in a script or has a reason not to.
+
+use super::script::{self, Step};
+use anyhow::{Result, ensure};
+use quorate_tools::shell;
+use std::path::Path;
+
+/// What is not compared, by how it begins.
+#[rustfmt::skip]
+const LEFT_OUT: &[(&str, &str)] = &[
+    ("check", "a minute of load and a verdict on speed or memory: see `cargo xtask bench`"),
+    ("completion", "asks no server"),
+    ("help", "asks no server"),
+    ("options", "asks no server"),
+    ("version", "asks no server"),
+    ("make-mirror --dest-cacert", "these clusters have no TLS"),
+    ("make-mirror --dest-cert", "these clusters have no TLS"),
+    ("make-mirror --dest-key", "these clusters have no TLS"),
+];
+
+pub fn check(etcdctl: &Path) -> Result<()> {
+    let mut lines = Vec::new();
+    for path in shell::files("xtask/compat", ".txt")? {
+        for step in script::parse(&shell::read(&path)?)? {
+            if let Step::Run(command) = step {
+                lines.push(command.line + " ");
+            }
+        }
+    }
+    let mut uses = Vec::new();
+    collect(&etcdctl.to_string_lossy(), &[], &mut uses)?;
+    let is_left_out = |used: &String| LEFT_OUT.iter().any(|(start, _)| used.starts_with(start));
+    let is_in_a_script = |used: &&String| {
+        let (command, flag) = used.split_at(used.find("--").unwrap_or(used.len()));
+        let has_flag = |line: &String| line.split([' ', '=']).any(|word| word == flag);
+        let mut lines = lines.iter().filter(|line| line.starts_with(command));
+        lines.any(|line| flag.is_empty() || has_flag(line))
+    };
+    let all = uses.len();
+    uses.retain(|used| !is_left_out(used));
+    let (compared, missing): (Vec<_>, Vec<_>) = uses.iter().partition(is_in_a_script);
+    ensure!(missing.is_empty(), "no script has {missing:?}");
+    let compared = compared.len();
+    println!("compat: scripts have {compared} of etcdctl's {all} commands and flags");
+    Ok(())
+}
+
+/// What the help shows at and below a command, as `lease grant ` and `get --rev`.
+fn collect(etcdctl: &str, command: &[&str], uses: &mut Vec<String>) -> Result<()> {
+    let help = shell::output(etcdctl, &[command, &["--help"]].concat())?;
+    let (mut heading, mut flags, before) = (String::new(), Vec::new(), uses.len());
+    for line in help.lines() {
+        let mut words = line.split_whitespace();
+        if !line.starts_with(' ') {
+            heading = line.trim_end_matches(':').to_lowercase();
+        } else if heading.ends_with(" commands") {
+            let below = [command, &[words.next().unwrap_or_default()]].concat();
+            collect(etcdctl, &below, uses)?;
+        } else if heading.ends_with("flags") {
+            flags.extend(words.find(|word| word.starts_with("--") && *word != "--help"));
+        }
+    }
+    if uses.len() == before {
+        let command = command.join(" ");
+        uses.extend(
+            flags
+                .iter()
+                .chain(&[""])
+                .map(|flag| format!("{command} {flag}")),
+        );
+    }
+    Ok(())
+}
