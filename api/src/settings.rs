@@ -10,9 +10,10 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
 /// The flags that take effect while a node runs. All others need a restart.
-pub const NAMES: [&str; 5] = [
+pub const NAMES: [&str; 6] = [
     "auto-compaction-mode",
     "auto-compaction-retention",
+    "await-auth",
     "client-plaintext",
     "log-level",
     "quota-backend-bytes",

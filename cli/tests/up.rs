@@ -431,7 +431,7 @@ fn users_and_roles_are_what_the_manifest_declares() {
     let manifest = |auth: &str, password: &str| {
         format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: demo}}\n\
-             spec:\n  replicas: 1\n  config: {{bcrypt-cost: '4'}}\n  auth: {auth}\n---\n\
+             spec:\n  replicas: 1\n  config: {{bcrypt-cost: '9'}}\n  auth: {auth}\n---\n\
              apiVersion: v1\nkind: Secret\nmetadata: {{name: root}}\ndata: {{password: cg==}}\n---\n\
              apiVersion: v1\nkind: Secret\nmetadata: {{name: ada}}\nstringData: {{password: {password}}}\n"
         )
@@ -447,9 +447,13 @@ fn users_and_roles_are_what_the_manifest_declares() {
     };
     up.write_text(&manifest(declared, "first"));
     up.start();
-    wait_for("ada, and nobody without a name", || {
-        works("put app/a 1 --user=ada:first") && !works("put app/a 1")
+    wait_for("auth to be on, and nobody to be served before", || {
+        let answer = http(up.port(0), "PUT", "/key/early", r#"{"value":""}"#);
+        let (status, text) = answer.unwrap_or_default();
+        assert_ne!(status, 200);
+        text.contains("user name is empty")
     });
+    assert!(works("put app/a 1 --user=ada:first"));
     assert!(!works("put other 1 --user=ada:first"));
 
     assert!(works("user grant-role ada root --user=root:r"));

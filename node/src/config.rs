@@ -96,6 +96,8 @@ pub struct HotSettings {
     pub auto_compaction: AutoCompaction,
     /// Whether a client port with TLS serves clients without it as well; they show no certificate.
     pub client_plaintext: bool,
+    /// Whether a new cluster serves no client until auth is enabled through the admin service.
+    pub await_auth: bool,
 }
 
 impl Default for HotSettings {
@@ -105,6 +107,7 @@ impl Default for HotSettings {
             quota_backend_bytes: Some(QUOTA_BYTES_DEFAULT),
             auto_compaction: AutoCompaction::Off,
             client_plaintext: false,
+            await_auth: false,
         }
     }
 }

@@ -105,6 +105,10 @@ impl Settings {
         self.in_force.load().hot.quota_backend_bytes
     }
 
+    pub fn awaits_auth(&self) -> bool {
+        self.in_force.load().hot.await_auth
+    }
+
     pub fn auto_compaction(&self) -> watch::Receiver<AutoCompaction> {
         self.auto_compaction.subscribe()
     }

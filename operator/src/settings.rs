@@ -32,6 +32,7 @@ pub fn hot(spec: &KvClusterSpec) -> Settings {
         .chain(quota(spec))
         .chain(auto_compaction(spec))
         .chain(client_plaintext(spec))
+        .chain(await_auth(spec))
         .collect()
 }
 
@@ -66,6 +67,12 @@ fn client_plaintext(spec: &KvClusterSpec) -> Settings {
     let is_served = client.mode == TlsMode::Disabled || client.plaintext == Plaintext::Allowed;
     let setting = is_served.then(|| ("client-plaintext".to_owned(), "true".to_owned()));
     setting.into_iter().collect()
+}
+
+/// Otherwise the first client of a new cluster could make itself root before auth is enabled.
+fn await_auth(spec: &KvClusterSpec) -> Option<(String, String)> {
+    let enabled = spec.auth.as_ref().is_some_and(|auth| auth.enabled);
+    enabled.then(|| ("await-auth".to_owned(), "true".to_owned()))
 }
 
 pub(crate) fn auto_compaction(spec: &KvClusterSpec) -> Settings {

@@ -289,3 +289,26 @@ fn manifest_must_contain_exactly_one_cluster() {
         );
     }
 }
+
+#[test]
+fn secrets_of_a_manifest_are_those_that_its_cluster_names_in_its_namespace() {
+    let read = |secrets: &[(&str, &str)]| {
+        let mut text = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\n\
+            metadata: {name: a, namespace: prod}\nspec: {auth: {enabled: true, rootSecretName: r}}\n"
+            .to_owned();
+        for (metadata, password) in secrets {
+            text += &format!(
+                "---\napiVersion: v1\nkind: Secret\nmetadata: {{{metadata}}}\n\
+                 stringData: {{password: {password}}}\n"
+            );
+        }
+        let cluster = crate::manifest::parse("a.yaml", &text).unwrap();
+        let secrets = crate::manifest::secrets(&text, &cluster)?;
+        Ok::<_, String>(secrets["r"].string_data.clone().unwrap()["password"].clone())
+    };
+    let (ours, other) = (("name: r", "ours"), ("name: r, namespace: dev", "theirs"));
+    let unreadable = ("name: unrelated", "5432");
+    assert_eq!(read(&[ours, other, unreadable]).unwrap(), "ours");
+    assert!(read(&[ours, ours]).unwrap_err().contains("keep one"));
+    assert!(!read(&[("name: r", "5432")]).unwrap_err().contains("5432"));
+}

@@ -278,6 +278,12 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
 }
 
 fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
+    if raw.bool("await-auth")? && config.listen_admin.is_none() {
+        return Err(UsageError::invalid(
+            "--await-auth needs --listen-admin=host:port: without it nobody could enable auth"
+                .to_owned(),
+        ));
+    }
     config.cors = urls::origins("cors", raw.text("cors"))?;
     config.extensive_metrics = match raw.text("metrics") {
         "basic" => false,

@@ -12,6 +12,7 @@ pub(super) fn hot(raw: &Raw) -> Result<HotSettings, UsageError> {
         quota_backend_bytes: quota(raw)?,
         auto_compaction: auto_compaction(raw)?,
         client_plaintext: raw.bool("client-plaintext")?,
+        await_auth: raw.bool("await-auth")?,
     })
 }
 
@@ -34,6 +35,9 @@ pub fn hot_over(
     }
     if !raw.is_set("client-plaintext") {
         settings.client_plaintext = base.client_plaintext;
+    }
+    if !raw.is_set("await-auth") {
+        settings.await_auth = base.await_auth;
     }
     Ok(settings)
 }

@@ -72,6 +72,8 @@ const FLAGS: &[Flag] = &[
         "health and metrics, and nothing else, over plain HTTP beside the client port"),
     flag("listen-admin", "", Text, Served, "host:port of the admin service (off unless given)"),
     flag("managed", "false", Bool, Served, "wait for Bootstrap or Join through the admin service"),
+    flag("await-auth", "false", Bool, Served,
+        "a new cluster serves no client until auth is enabled through the admin service"),
     flag("epoch", "0", Number, Served,
         "epoch of the cluster; data of an earlier one stays out (0: any)"),
     flag("force-new-cluster", "false", Bool, Served,
@@ -80,7 +82,8 @@ const FLAGS: &[Flag] = &[
         "YAML or JSON with these flags; all other flags and variables are then ignored"),
     flag("settings-file", "", Text, Served,
         "file of name=value that wins over flags and is read again when it changes (log-level, \
-         quota-backend-bytes, auto-compaction-mode, auto-compaction-retention, client-plaintext)"),
+         quota-backend-bytes, auto-compaction-mode, auto-compaction-retention, client-plaintext, \
+         await-auth)"),
     flag("host-whitelist", "", Text, Served,
         "only names, besides the advertised ones, to be asked by over plain HTTP; * for any \
          (default: any for programs, none for web pages)"),

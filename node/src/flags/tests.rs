@@ -145,6 +145,7 @@ fn wrong_flags_and_values_are_named_with_their_remedy() {
         ("--election-timeout 60000", 1, "longer than 50000 ms"),
         ("--max-request-bytes 5", 1, "not between 1024"),
         ("--max-request-bytes 16777216", 1, "and 16711680"),
+        ("--await-auth", 1, "needs --listen-admin"),
         ("--cors example.org", 1, "is not an origin"),
         ("--cors https://*.example.org", 1, "is not an origin"),
         ("--metrics all", 1, "neither basic nor extensive"),

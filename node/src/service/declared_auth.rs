@@ -34,7 +34,7 @@ impl Call<'_> {
                 let text = format!("cannot {change}: {}", Status::from(error).message);
                 return Err(Status::new(Code::FailedPrecondition, text));
             }
-            tracing::info!(%change, by = %self.client.caller, "auth changed as declared");
+            tracing::info!(change = change.to_string(), by = %self.client.caller, "auth changed as declared");
         }
         Ok(changes.iter().map(ToString::to_string).collect())
     }

@@ -167,6 +167,12 @@ table! {
     INVALID_TOKEN = Unauthenticated "etcdserver: invalid auth token", "Unknown, expired or void.";
 }
 
+/// See `--await-auth`.
+pub const AWAITS_AUTH: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this cluster is new, and serves once its users are set up",
+);
+
 /// The member starts, or installs a snapshot.
 pub const STATE_NOT_OPEN: Status = Status::fixed(
     Code::Unavailable,

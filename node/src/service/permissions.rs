@@ -4,7 +4,9 @@ use super::call::{ApiVersion, Call, Client};
 use super::errors;
 use super::errors::Status;
 use super::overload::Admitted;
-use crate::kv::{Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Txn};
+use crate::kv::{
+    Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
+};
 use crate::member::{Phase, Role};
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,10 +91,22 @@ impl<'a> Asked<'a> {
     }
 }
 
+/// No key was ever written, and auth was never on: nobody is cut off who has been served.
+fn is_new(reader: &Reader) -> bool {
+    reader.revision() == Revision(1) && {
+        let status = reader.auth().status;
+        !status.enabled && status.since == 0
+    }
+}
+
 impl Client {
     pub(super) fn authorize(&self, reader: &Reader, asked: Asked<'_>) -> Result<(), Status> {
         if self.caller.identity == Identity::Node {
             return Ok(());
+        }
+        if self.service.settings.awaits_auth() && is_new(reader) && !matches!(asked, Asked::Status)
+        {
+            return Err(errors::AWAITS_AUTH);
         }
         let allowed = reader.authorize(self.credentials.as_ref(), asked.access());
         allowed.map_err(|error| {
@@ -129,8 +143,10 @@ impl Client {
             (Some(Ok(())), _) => Ok(()),
             // A node without a state may say so.
             (None, Asked::Status) => Ok(()),
-            // These are checked again when they read, or are applied.
-            (None, Asked::Range(_) | Asked::Put(_) | Asked::DeleteRange(_) | Asked::Txn(_)) => {
+            // These are checked again when they read, or are applied; but not against a setting.
+            (None, Asked::Range(_) | Asked::Put(_) | Asked::DeleteRange(_) | Asked::Txn(_))
+                if !self.service.settings.awaits_auth() =>
+            {
                 Ok(())
             }
             _ => {

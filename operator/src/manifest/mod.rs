@@ -13,7 +13,7 @@ use std::fmt;
 use k8s_openapi::api::core::v1::Secret;
 use serde_saphyr::Location;
 
-use crate::crd::{API_VERSION, KIND, KvCluster, schema};
+use crate::crd::{API_VERSION, AuthSpec, KIND, KvCluster, schema};
 use crate::desired::Desired;
 use crate::manifest::check::check;
 use crate::manifest::tree::{Node, Tree};
@@ -109,22 +109,35 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
         .map_err(|error| ManifestError::at(file, location, "", error.to_string()))
 }
 
-/// The Secrets that stand beside the `KvCluster` of a manifest, by name. An error quotes no value.
-pub fn secrets(text: &str) -> Result<BTreeMap<String, Secret>, String> {
+/// Those Secrets of a manifest that `spec.auth` of its cluster names. An error quotes no value.
+pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secret>, String> {
     let documents: Vec<Tree> =
         serde_saphyr::from_multiple(text).map_err(|_| "The manifest is not YAML.")?;
-    let is_secret = |document: &Tree| document.field("kind").and_then(Tree::text) == Some("Secret");
-    let read = |document: Tree| {
+    let mut secrets = BTreeMap::new();
+    for document in documents {
+        let metadata = |field| document.field("metadata")?.field(field)?.text();
+        let mut named = cluster.spec.auth.iter().flat_map(AuthSpec::secret_names);
+        let name = named.find(|name| metadata("name") == Some(name));
+        let namespaces = metadata("namespace").zip(cluster.metadata.namespace.as_deref());
+        let is_ours = document.field("kind").and_then(Tree::text) == Some("Secret")
+            && namespaces.is_none_or(|(its, ours)| its == ours);
+        let Some(name) = name.filter(|_| is_ours) else {
+            continue;
+        };
         let line = document.location.line();
-        let secret: Secret = serde_json::from_value(document.into_json()).map_err(|_| {
+        let secret = serde_json::from_value(document.into_json()).map_err(|_| {
             format!(
-                "The Secret at line {line} cannot be read: it needs `apiVersion: v1`, and texts in \
-                 `stringData` or base64 in `data`."
+                "Secret {name} at line {line} cannot be read: it needs `apiVersion: v1`, and texts \
+                 in `stringData` or base64 in `data`."
             )
         })?;
-        Ok((secret.metadata.name.clone().unwrap_or_default(), secret))
-    };
-    documents.into_iter().filter(is_secret).map(read).collect()
+        if secrets.insert(name.clone(), secret).is_some() {
+            return Err(format!(
+                "Secret {name} is there again at line {line}; keep one."
+            ));
+        }
+    }
+    Ok(secrets)
 }
 
 /// The one document that is a `KvCluster`; documents of other kinds are left to others.

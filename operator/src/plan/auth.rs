@@ -1,8 +1,7 @@
 //! Users and roles follow the spec. A member has compared them; it makes the changes too.
 //!
-//! No cluster begins without its passwords, and its first change comes before its Service has a
-//! member. Later nothing waits for them: a Secret that is gone must not keep a quorum from being
-//! mended.
+//! No cluster begins without its passwords: it would serve nobody (`await-auth`). Later nothing
+//! waits for them: a Secret that is gone must not keep a quorum from being mended.
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::observed::{AuthView, Seen};
@@ -13,9 +12,9 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
         AuthView::Undeclared => return Decision::Pass,
         AuthView::PasswordMissing(why) => {
             let note = note(Reason::PasswordMissing, why);
-            return match record.bootstrap {
-                None if record.cluster_uuid.is_none() => Decision::Wait(note),
-                _ => Decision::Mention(note),
+            return match record.cluster_uuid {
+                None => Decision::Wait(note),
+                Some(_) => Decision::Mention(note),
             };
         }
         AuthView::Differences(differences) => differences,

@@ -226,7 +226,7 @@ impl Platform for Local {
         let membership = self.membership(&record, &nodes).await;
         let auth = match &cluster.spec.auth {
             Some(spec) => {
-                let secrets = manifest::secrets(&self.state.manifest);
+                let secrets = manifest::secrets(&self.state.manifest, &cluster);
                 let declaration = secrets.and_then(|secrets| declaration(spec, &secrets));
                 let declaration = declaration
                     .map_err(|why| format!("{why} Here Secrets are documents of the manifest."));
