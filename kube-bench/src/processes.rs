@@ -11,12 +11,14 @@ pub const PLAIN_API_PORT: u16 = 8001;
 pub const NODE_NAME: &str = "node-1";
 
 /// Names and client ports of the members, when the store is Quorate. Peers use the next port.
-const MEMBERS: [(&str, u16); 3] = [("store-0", 2379), ("store-1", 2389), ("store-2", 2399)];
+pub const MEMBERS: [(&str, u16); 3] = [("store-0", 2379), ("store-1", 2389), ("store-2", 2399)];
 
 struct Spec {
     name: &'static str,
     program: PathBuf,
     args: Vec<String>,
+    /// What is added to them from its second start on.
+    again: Option<&'static str>,
 }
 
 /// Running processes; each is started again when it ends.
@@ -76,6 +78,7 @@ impl Processes {
         for (spec, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
                 eprintln!("{} ended with {status}: starting it again", spec.name);
+                spec.args.extend(spec.again.take().map(str::to_owned));
                 *child = spawn(&self.run, spec)?;
             }
         }
@@ -111,6 +114,7 @@ fn spec(name: &'static str, program: PathBuf, args: &[String]) -> Spec {
         name,
         program,
         args: args.to_vec(),
+        again: None,
     }
 }
 
@@ -140,7 +144,11 @@ fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
         ),
         format!("--initial-cluster={}", all.join(",")),
     ];
-    spec(name, run.join("quorate"), &args)
+    Spec {
+        // One that has lost its directory joins, as the member that was added in its place.
+        again: Some("--initial-cluster-state=existing"),
+        ..spec(name, run.join("quorate"), &args)
+    }
 }
 
 fn api_server(run: &Run, options: &Options) -> Spec {
@@ -154,7 +162,7 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         &options.etcd_servers
     };
     let folder = run.shown();
-    let args = [
+    let mut args = vec![
         format!("--etcd-servers={store}"),
         format!("--advertise-address={NODE_ADDRESS}"),
         "--bind-address=0.0.0.0".to_owned(),
@@ -172,6 +180,11 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         // The end of a run is no reason to wait.
         "--shutdown-delay-duration=0s".to_owned(),
     ];
+    if options.on_quorate {
+        // So that the store compacts within a scenario, and itself serves one resource's lists.
+        args.push("--etcd-compaction-interval=20s".to_owned());
+        args.push("--watch-cache-sizes=configmaps#0".to_owned());
+    }
     spec("kube-apiserver", options.bin.join("kube-apiserver"), &args)
 }
 

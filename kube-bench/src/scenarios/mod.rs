@@ -19,10 +19,12 @@ mod manual;
 mod mishaps;
 mod production;
 mod recover;
+mod store;
 mod switch;
 mod tells;
 mod tls;
 mod upgrade;
+mod users;
 mod victims;
 mod writer;
 
@@ -145,34 +147,16 @@ const SCENARIOS: &[Scenario] = &[
         run: manual::commands,
     },
     Scenario {
-        name: "tells",
-        shows: "kubectl alone says what is wrong and what to do, in six situations",
-        needs: Needs::Operator,
-        run: tells::everything,
-    },
-    Scenario {
-        name: "mishaps",
-        shows: "labels taken off, an object refused, all claims deleted: no member and no write is lost",
-        needs: Needs::Operator,
-        run: mishaps::by_hand,
-    },
-    Scenario {
-        name: "blind",
-        shows: "an operator that may not read Secrets says that it sees nothing, and not that all is lost",
-        needs: Needs::Operator,
-        run: mishaps::blind,
-    },
-    Scenario {
         name: "tls",
         shows: "no port in the clear, strangers refused with a reason, certificates change under writes",
         needs: Needs::Operator,
         run: tls::encrypted,
     },
     Scenario {
-        name: "switch",
-        shows: "client TLS is switched on and off under writes, and no client is cut off",
+        name: "users",
+        shows: "the example with users lets each do what it declares, and follows spec and Secrets",
         needs: Needs::Operator,
-        run: switch::client_tls,
+        run: users::declared,
     },
     Scenario {
         name: "recover",
@@ -205,12 +189,6 @@ const SCENARIOS: &[Scenario] = &[
         run: upgrade::helm,
     },
     Scenario {
-        name: "two",
-        shows: "two operators at once, without a Lease, make one history and no ghost member",
-        needs: Needs::Operator,
-        run: chaos::two_operators,
-    },
-    Scenario {
         name: "kills",
         shows: "the operator killed at random moments comes to the same end states",
         needs: Needs::Operator,
@@ -220,6 +198,36 @@ const SCENARIOS: &[Scenario] = &[
 
 /// What takes too long for every change: `--long`, or by its name.
 const LONG: &[Scenario] = &[
+    Scenario {
+        name: "tells",
+        shows: "kubectl alone says what is wrong and what to do, in six situations",
+        needs: Needs::Operator,
+        run: tells::everything,
+    },
+    Scenario {
+        name: "mishaps",
+        shows: "labels taken off, an object refused, all claims deleted: no member and no write is lost",
+        needs: Needs::Operator,
+        run: mishaps::by_hand,
+    },
+    Scenario {
+        name: "blind",
+        shows: "an operator that may not read Secrets says that it sees nothing, and not that all is lost",
+        needs: Needs::Operator,
+        run: mishaps::blind,
+    },
+    Scenario {
+        name: "switch",
+        shows: "client TLS is switched on and off under writes, and no client is cut off",
+        needs: Needs::Operator,
+        run: switch::client_tls,
+    },
+    Scenario {
+        name: "two",
+        shows: "two operators at once, without a Lease, make one history and no ghost member",
+        needs: Needs::Operator,
+        run: chaos::two_operators,
+    },
     Scenario {
         name: "hundred",
         shows: "the operator killed at a hundred random moments comes to the same end states",
@@ -237,6 +245,12 @@ const LONG: &[Scenario] = &[
         shows: "members on full volumes start, serve, and go on when the volumes grow; nothing is lost",
         needs: Needs::Operator,
         run: full::volumes,
+    },
+    Scenario {
+        name: "store",
+        shows: "a Kubernetes on Quorate runs 200 pods and lists 20,000 objects while members fail",
+        needs: Needs::Node,
+        run: store::under_kubernetes,
     },
 ];
 

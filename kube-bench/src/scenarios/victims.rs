@@ -21,6 +21,13 @@ pub fn kill_operators(bench: &Bench) -> Result<usize> {
     Ok(found.into_iter().filter(|pid| kill(*pid).is_ok()).count())
 }
 
+/// Kills a member of the store behind the API server with SIGKILL, if it runs.
+pub fn kill_store(bench: &Bench, name: &str) -> Result<usize> {
+    let data = format!("--data-dir={}\0", bench.run().join(name).display());
+    let found = all(bench, |_, command| command.contains(&data))?;
+    Ok(found.into_iter().filter(|pid| kill(*pid).is_ok()).count())
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
     pub cpu_seconds: f64,
@@ -60,9 +67,9 @@ fn find(bench: &Bench, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
     found.first().copied().context("no such process")
 }
 
-/// Processes of the run's containers that fit, by control group and command line.
+/// Processes of the run and of its containers that fit, by control group and command line.
 fn all(bench: &Bench, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
-    let ours = bench.run().cgroup();
+    let (ours, folder) = (bench.run().cgroup(), bench.run().shown() + "/");
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").context("cannot list processes")? {
         let path = entry?.path();
@@ -72,7 +79,7 @@ fn all(bench: &Bench, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
         let read = |file: &str| std::fs::read(path.join(file)).unwrap_or_default();
         let group = String::from_utf8_lossy(&read("cgroup")).into_owned();
         let command = String::from_utf8_lossy(&read("cmdline")).into_owned();
-        if group.contains(&ours) && is_it(&group, &command) {
+        if (group.contains(&ours) || command.starts_with(&folder)) && is_it(&group, &command) {
             found.push(pid);
         }
     }
