@@ -23,7 +23,7 @@ pub struct Oracle {
     pub etcdctl: PathBuf,
 }
 
-/// Paths of the three programs.
+/// The same, and what puts load on them.
 pub struct Tools {
     /// The server.
     pub etcd: PathBuf,
@@ -31,6 +31,8 @@ pub struct Tools {
     pub etcdctl: PathBuf,
     /// The load tool.
     pub benchmark: PathBuf,
+    /// Ours, for watches and leases.
+    pub load: PathBuf,
 }
 
 struct Program {
@@ -39,7 +41,7 @@ struct Program {
     main: &'static str,
 }
 
-fn programs() -> [Program; 3] {
+fn programs() -> [Program; 4] {
     [
         Program {
             name: "etcd",
@@ -59,12 +61,17 @@ fn programs() -> [Program; 3] {
             main: "package main\n\nimport (\n\t\"os\"\n\n\t\"go.etcd.io/etcd/v3/tools/benchmark/cmd\"\n)\n\n\
                    func main() {\n\tif cmd.RootCmd.Execute() != nil {\n\t\tos.Exit(1)\n\t}\n}\n",
         },
+        Program {
+            name: "etcd-load",
+            require: format!("go.etcd.io/etcd/etcdctl/v3 v{VERSION}"),
+            main: include_str!("load.go"),
+        },
     ]
 }
 
 /// Builds etcd and etcdctl if they are missing and returns where they are.
 pub fn oracle() -> Result<Oracle> {
-    let [etcd, etcdctl, _] = programs();
+    let [etcd, etcdctl, ..] = programs();
     let cache = go::cache()?;
     Ok(Oracle {
         etcd: build(&cache, &etcd)?,
@@ -72,14 +79,15 @@ pub fn oracle() -> Result<Oracle> {
     })
 }
 
-/// The same with the load tool.
+/// The same with the load tools.
 pub fn tools() -> Result<Tools> {
-    let [_, _, benchmark] = programs();
+    let [_, _, benchmark, load] = programs();
     let Oracle { etcd, etcdctl } = oracle()?;
     Ok(Tools {
         etcd,
         etcdctl,
         benchmark: build(&go::cache()?, &benchmark)?,
+        load: build(&go::cache()?, &load)?,
     })
 }
 
@@ -92,7 +100,7 @@ fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
         .join(format!("{}-{version}", program.name));
     let target = cache.join("bin").join(program.name);
     let stamp = source.join("built");
-    if target.exists() && stamp.exists() {
+    if target.exists() && shell::read(&stamp).is_ok_and(|built| built == program.main) {
         return Ok(target);
     }
     std::fs::create_dir_all(&source)?;
@@ -125,6 +133,6 @@ fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
     ];
     shell::with_progress(&what, || go::run(&source, &args))?;
     std::fs::rename(&fresh, &target)?;
-    std::fs::write(stamp, version)?;
+    std::fs::write(stamp, program.main)?;
     Ok(target)
 }

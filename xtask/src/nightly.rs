@@ -75,7 +75,9 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
         Part::Processes => processes(),
-        Part::Bench => bench::run(&BenchCommand::parse_from(["bench", "--million"]).options),
+        Part::Bench => {
+            bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)
+        }
     }
 }
 

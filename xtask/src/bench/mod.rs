@@ -4,6 +4,10 @@
 //! Every acknowledged write is synced on a quorum on both sides; no option weakens that. CPU is
 //! the sum over the three members, from `/proc`, divided by the requests that succeeded.
 
+mod backup;
+mod load;
+mod trials;
+
 use crate::cluster;
 use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail};
@@ -22,12 +26,15 @@ pub struct Options {
     /// Requests per round are multiplied by this (0.1 for a quick look).
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
-    /// Only rows whose name contains this.
+    /// Only rows and trials whose name contains this.
     #[arg(long, default_value = "")]
     only: String,
     /// Also load a million keys and measure restart time and memory (some minutes).
     #[arg(long)]
     million: bool,
+    /// Also watchers, leases, a backup and a migration at scale (a quarter of an hour).
+    #[arg(long)]
+    trials: bool,
     /// The first client port; some hundred ports from there on must be free.
     #[arg(long, default_value_t = 23790)]
     base_port: u16,
@@ -101,6 +108,7 @@ const ROWS: &[Row] = &[
         SERIALIZABLE,
         0.3,
     ),
+    row("put, 4000 connections", 4_000, 4_000, 60_000, PUT, 0.33),
     row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.33),
 ];
 
@@ -195,6 +203,21 @@ pub fn run(options: &Options) -> Result<()> {
     drop(clusters);
     if options.million {
         failures.extend(million(&quorate, &tools, &dir, options.base_port + 300)?);
+    }
+    if options.trials {
+        let stage = load::Stage {
+            servers: [&etcd, &quorate],
+            tools: &tools,
+            dir: &dir,
+            base_port: options.base_port,
+        };
+        for (name, trial) in trials::ALL.iter().chain(backup::ALL) {
+            if name.contains(&options.only) {
+                println!("{name}");
+                let found = trial(&stage).with_context(|| *name)?;
+                failures.extend(found.iter().map(|what| format!("{name}: {what}")));
+            }
+        }
     }
     let _ = std::fs::remove_dir_all(&dir);
     for failure in &failures {

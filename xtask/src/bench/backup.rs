@@ -1,0 +1,109 @@
+//! A large store is saved, and a large etcd is moved in, both while they are written.
+
+use super::control;
+use super::load::{ETCD, QUORATE, Stage, Trial, above};
+use crate::cluster::Cluster;
+use anyhow::{Context, Result, ensure};
+use quorate_tools::shell;
+use serde_json::Value;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+pub const ALL: &[Trial] = &[
+    ("backup: 2 GiB are saved under writes", save),
+    ("backup: a million keys are migrated under writes", migrate),
+];
+
+fn program(stage: &Stage) -> String {
+    let program = &stage.servers[usize::from(QUORATE)].program;
+    program.to_string_lossy().into_owned()
+}
+
+fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+    #[expect(clippy::disallowed_methods, reason = "a measurement")]
+    let start = Instant::now();
+    Ok((work()?, start.elapsed().as_secs_f64()))
+}
+
+fn save(stage: &Stage) -> Result<Vec<String>> {
+    let mut cluster = stage.start(QUORATE)?;
+    stage.load(
+        &cluster,
+        "--clients=4 --keys=262200 --value-bytes=8192 fill",
+    )?;
+    let puts = |more: &str| stage.load(&cluster, &format!("--prefix=p/ --keys=9999 {more} put"));
+    let (quorate, endpoint) = (program(stage), cluster.endpoint(0));
+    let file = stage.dir.join("snapshot").to_string_lossy().into_owned();
+    let args = ["snapshot", "save", &file, "--endpoints", &endpoint];
+    let save = || timed(|| shell::output(&quorate, &args));
+    // Writes are measured for as long as saving takes without them, so that it overlaps them all.
+    let (_, alone_s) = save()?;
+    std::fs::remove_file(&file)?;
+    let rate = puts("--for=5s")?.per_second() / 2.0;
+    let half = format!("--rate={rate} --for={alone_s}s");
+    let quiet = puts(&half)?;
+    let (busy, saved) = std::thread::scope(|scope| {
+        let saved = scope.spawn(save);
+        (puts(&half), saved.join().expect("it only waits"))
+    });
+    let (busy, (_, seconds)) = (busy?, saved?);
+    println!(
+        "  {} MiB in {seconds:.1} s beside {rate:.0} puts a second, whose p99 is {:.1} ms, and \
+         {:.1} ms without it",
+        std::fs::metadata(&file)?.len() >> 20,
+        busy.p99_ms,
+        quiet.p99_ms
+    );
+    let status = shell::output(&quorate, &["snapshot", "status", &file, "--output=json"])?;
+    let revision = serde_json::from_str::<Value>(&status)?["revision"].to_string();
+    let before = hash(stage, &cluster, &revision)?;
+    cluster.restore(&file, "elsewhere")?;
+    let after = hash(stage, &cluster, &revision)?;
+    ensure!(before == after, "the hash was {before}, and is {after}");
+    println!("  restored, the hash at revision {revision} is the same: {after}");
+    Ok(Vec::from_iter(above(
+        "p99 in ms",
+        busy.p99_ms,
+        2.0 * quiet.p99_ms,
+    )))
+}
+
+fn hash(stage: &Stage, cluster: &Cluster, revision: &str) -> Result<u64> {
+    let args = ["endpoint", "hashkv", "--write-out=json", "--rev", revision];
+    let printed: Value = serde_json::from_str(&control(&stage.tools.etcdctl, cluster, 0, &args)?)?;
+    printed[0]["HashKV"]["hash"].as_u64().context("no hash")
+}
+
+fn migrate(stage: &Stage) -> Result<Vec<String>> {
+    let (old, new) = (stage.start(ETCD)?, stage.start(QUORATE)?);
+    stage.load(&old, "--clients=8 --keys=1000000 --value-bytes=64 fill")?;
+    let (quorate, from, to) = (program(stage), old.endpoints(), new.endpoints());
+    let args = ["migrate", "--from", &from, "--endpoints", &to];
+    let mut following = Command::new(&quorate)
+        .args(args)
+        .stdout(Stdio::null())
+        .spawn()?;
+    let written = stage.load(&old, "--keys=1000000 --rate=1000 --for=30s put");
+    let ended = following.try_wait()?;
+    following.kill()?;
+    following.wait()?;
+    ensure!(ended.is_none(), "the migration has ended by itself");
+    let finish = [&args[..], &["--finish"]].concat();
+    let (_, seconds) = timed(|| shell::output(&quorate, &finish))?;
+    // A tenth at a time, and not by the program whose work this is.
+    let mut keys = 0;
+    for tenth in 0..10 {
+        let prefix = format!("k/000000{tenth}");
+        let args = ["get", "--prefix", &prefix, "--hex"];
+        let read = |cluster| control(&stage.tools.etcdctl, cluster, 0, &args);
+        let theirs = read(&old)?;
+        ensure!(theirs == read(&new)?, "keys under {prefix} differ");
+        keys += theirs.lines().count() / 2;
+    }
+    ensure!(keys == 1_000_000, "{keys} keys were compared");
+    println!(
+        "  {keys} keys are equal after {} puts meanwhile; finishing took {seconds:.1} s",
+        written?.count
+    );
+    Ok(Vec::new())
+}
