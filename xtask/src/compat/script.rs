@@ -12,8 +12,9 @@
 //! script is played again. `{m1}` is a member's ID, `{m1-endpoint}` its address; so are `leader`,
 //! `follower` and `new` (added, not started).
 //! `~` before a command masks every ID in its output: for answers that tell who leads.
-//! `&N` before a command that does not end by itself kills it after N lines of output; after `&0` it
-//! runs beside the rest of the script. `{lease}` is the lease granted last, `{file}` a file to write.
+//! `&N` before a command that does not end by itself kills it after N lines of output; after `&0`
+//! it runs beside the rest of the script. `{lease}` is the lease granted last, and `{file}` a file
+//! to write.
 
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
