@@ -179,6 +179,9 @@ pub(super) fn resume(
         }
         let leaving = life.is_some_and(|life| life.state == LifeState::Stopping);
         let settled = due(life) || life.is_some_and(|life| is_settled(facts, *id, life));
+        if !settled && is_given_up(facts, update, *slot) {
+            return end(operation, Outcome::Aborted);
+        }
         if leaving || !settled {
             return Decision::Wait(waiting_for(facts, update, *slot, *life));
         }
@@ -195,6 +198,18 @@ pub(super) fn resume(
         return decision;
     }
     stop(facts, (operation, update), (*slot, *id, life), verdicts)
+}
+
+/// A voter that the spec no longer wants, and that is lost or overdue. Nothing would replace it,
+/// and scaling down, which removes it, waits for the update.
+fn is_given_up(facts: &Facts, update: &Update, slot: Slot) -> bool {
+    let is_lost = || replace::evidence(facts).iter().any(|it| it.slot == slot);
+    slot.0 >= facts.desired.replicas && (is_late(facts, update) || is_lost())
+}
+
+fn is_late(facts: &Facts, update: &Update) -> bool {
+    let at = update.at.as_ref();
+    at.is_some_and(|at| facts.observed.now >= at.deadline)
 }
 
 /// The gate, then the record of what is stopped, then the stop.
@@ -272,11 +287,7 @@ fn waiting_for(facts: &Facts, update: &Update, slot: Slot, life: Option<&LifeVie
     let what = life.map_or_else(|| facts.pod(slot), |life| life.label.clone());
     let trouble = life.and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
-    let late = update
-        .at
-        .as_ref()
-        .is_some_and(|at| facts.observed.now >= at.deadline);
-    if late {
+    if is_late(facts, update) {
         let message = format!(
             "{what} was restarted and does not serve{trouble}. No other member is stopped. Look at its \
              log and correct the spec; the update then continues by itself."
