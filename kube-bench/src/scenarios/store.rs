@@ -19,8 +19,9 @@ const WRITERS: usize = 8;
 const MAPS_PATH: &str = "/api/v1/namespaces/maps/configmaps";
 const STEP_MAX: Duration = Duration::from_secs(600);
 
-/// What the API server may say about its store: that a member or the leader was away, that its own
-/// caller has left, or that a watch of a quiet resource has fallen behind its own compaction.
+/// What the API server may say about its store: that a member or the leader was away, that it has
+/// itself given up a call or a connection, or that a watch of a quiet resource has fallen behind
+/// its own compaction.
 const EXPECTED: &[&str] = &[
     "code = Unavailable",
     "connection refused",
@@ -28,6 +29,9 @@ const EXPECTED: &[&str] = &[
     "no leader",
     "request timed out",
     "context canceled",
+    "client connection is closing",
+    "operation was canceled",
+    "use of closed network connection",
     "required revision has been compacted",
 ];
 
@@ -140,7 +144,7 @@ fn replace_member(bench: &Bench) -> Result<()> {
     // Refused while connections are young.
     for change in [
         &["member", "remove", &old][..],
-        &["member", "add", name, &url],
+        &["member", "add", "--voter", &url],
     ] {
         let mut answer = Ok(String::new());
         let waited = wait_until("it is accepted", Duration::from_secs(30), || {
