@@ -83,9 +83,24 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
             return;
         }
     }
+    // The history is fetched again whatever it loses.
+    if !file.starts_with("history/") && is_only_durable_copy(&machine.disk, file) {
+        return machine.note(&format!(
+            "is spared damage to {file}, whose twin is not synced"
+        ));
+    }
     machine.note(&format!("is damaged at byte {at} of {file}: {damage:?}"));
     damage.apply(&machine.disk, file, at);
     machine.harm.lock().is_damaged = true;
+}
+
+/// Whether the other copy of a small record was being written, so that a power loss may tear it.
+fn is_only_durable_copy(disk: &SimDisk, file: &str) -> bool {
+    let twin = match file.strip_suffix(".copy") {
+        Some(first) => first.to_owned(),
+        None => format!("{file}.copy"),
+    };
+    disk.files().contains(&twin) && disk.durable(&twin) != Some(disk.bytes(&twin))
 }
 
 fn only_synced(disk: SimDisk) -> SimDisk {
