@@ -239,6 +239,7 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
         _ => match operation.map(|operation| &operation.kind) {
             Some(OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_)) => "Scaling",
             Some(OperationKind::Replace(_)) => "Repairing",
+            Some(OperationKind::Hibernate(_)) if inputs.desired.hibernate => "Hibernating",
             Some(OperationKind::Hibernate(_)) => "Waking",
             Some(OperationKind::Update(_)) => "Updating",
             Some(OperationKind::ExpandVolumes(_)) => "Expanding",
