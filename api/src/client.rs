@@ -27,8 +27,8 @@ use tonic::{Code, Response, Status};
 /// Where to connect and how long to wait.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// `host:port`, `http://host:port` or `https://host:port`, in the order to try. Without a
-    /// scheme TLS is spoken exactly when `tls` is given.
+    /// `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`, in the order to try.
+    /// Without a scheme TLS is spoken exactly when `tls` is given.
     pub endpoints: Vec<String>,
     pub tls: Option<ClientTls>,
     /// For one connection.
@@ -230,6 +230,8 @@ impl Target {
             None => (options.tls.is_some(), text),
             Some(("http", authority)) => (false, authority),
             Some(("https", authority)) => (true, authority),
+            Some(("unix", path)) if options.tls.is_none() => (false, path),
+            Some(("unix", _)) => return Err(bad("TLS is spoken over TCP only".to_owned())),
             Some((scheme, _)) => {
                 return Err(bad(format!("scheme {scheme:?} is not supported, {FORMS}")));
             }
@@ -242,10 +244,14 @@ impl Target {
                 Some(system.map_err(|error| bad(error.to_string()))?)
             }
         };
-        let scheme = if secure { "https" } else { "http" };
+        let scheme = match text.split_once("://") {
+            Some((scheme, _)) => scheme,
+            None if secure => "https",
+            None => "http",
+        };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{authority}"))
             .map_err(|error| bad(format!("{error}, {FORMS}")))?;
-        if endpoint.uri().port_u16().is_none() {
+        if scheme != "unix" && endpoint.uri().port_u16().is_none() {
             return Err(bad("the port is missing, use host:port".to_owned()));
         }
         let endpoint = endpoint

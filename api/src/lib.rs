@@ -58,6 +58,10 @@ pub mod history {
     }
 }
 
-/// The encoded descriptors of every package above and of their imports: what gRPC reflection
-/// serves.
+/// Spans, as a collector of OpenTelemetry takes them.
+pub mod otlp {
+    include!("gen/otlp.rs");
+}
+
+/// The encoded descriptors of what a member serves, and of their imports: for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!("gen/descriptors.bin");

@@ -14,7 +14,7 @@ pub struct Endpoints(Vec<Endpoint>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// `host:port`; IPv6 hosts stand in brackets.
+    /// `host:port`; IPv6 hosts stand in brackets. Or `unix://PATH`.
     authority: String,
     /// Whether TLS is spoken; `None`: as the other options say.
     secure: Option<bool>,
@@ -70,7 +70,7 @@ impl Endpoint {
         }
     }
 
-    /// Reads `host:port`, `http://host:port` or `https://host:port`.
+    /// Reads `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`.
     pub fn parse(text: &str) -> Result<Endpoint, String> {
         if text.is_empty() {
             return Err("an endpoint is empty; write host:port, such as localhost:2379".to_owned());
@@ -79,6 +79,10 @@ impl Endpoint {
             None => (None, text),
             Some(("http", rest)) => (Some(false), rest),
             Some(("https", rest)) => (Some(true), rest),
+            Some(("unix", path)) if !path.is_empty() => {
+                let (authority, secure) = (text.to_owned(), None);
+                return Ok(Endpoint { authority, secure });
+            }
             Some((scheme, _)) => {
                 return Err(format!(
                     "endpoint {text:?}: unknown scheme {scheme:?}; use http:// or https://"

@@ -75,6 +75,10 @@ impl Login {
             {
                 Ok(answer) => token.0 = answer.get_ref().token.parse().ok(),
                 Err(status) if status.message().ends_with("authentication is not enabled") => {}
+                // etcd gives it the code of an outage.
+                Err(status) if status.message().ends_with("for no password user") => {
+                    return Err(Status::invalid_argument(status.message()));
+                }
                 Err(status) => return Err(status),
             }
             self.keep(token.clone());

@@ -3,7 +3,7 @@
 //! May assume nothing about where the values came from (flags, environment, an embedding program).
 //! Must not know: sockets, disks, the replica.
 
-pub use crate::tls::{Allowed, PortTls, Settings as TlsSettings};
+pub use crate::tls::{Allowed, Own, PortTls, Settings as TlsSettings};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -136,6 +136,43 @@ pub struct JwtSettings {
     pub ttl_ms: u64,
 }
 
+/// When a member compares its state with that of the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Comparing {
+    /// Once, when it has started and caught up.
+    pub at_start: bool,
+    /// Then, and again after so many ms.
+    pub every_ms: Option<u64>,
+}
+
+impl Comparing {
+    pub(crate) fn is_on(self) -> bool {
+        self.at_start || self.every_ms.is_some()
+    }
+}
+
+/// Where the members of a new cluster are listed in the DNS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Discovery {
+    /// Of the SRV records.
+    pub domain: String,
+    /// Tells several clusters in one domain apart; may be empty.
+    pub name: String,
+}
+
+/// Where spans of calls are sent, by OTLP over gRPC without TLS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tracing {
+    /// `host:port` of the collector.
+    pub address: String,
+    /// `service.name` of all spans.
+    pub service_name: String,
+    /// `service.instance.id`; may be empty.
+    pub instance_id: String,
+    /// Of a million calls that are part of no trace, so many begin one.
+    pub per_million: u32,
+}
+
 /// Everything that `run` needs. Each value has been checked by whoever built it.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -143,8 +180,18 @@ pub struct NodeConfig {
     pub name: String,
     /// Directory of everything durable; created with mode 0700.
     pub data_dir: PathBuf,
+    /// If any: the write-ahead log lies in `wal` below it, usually on a device of its own.
+    pub wal_dir: Option<PathBuf>,
     /// Where clients are served.
     pub listen_client: Vec<SocketAddr>,
+    /// Those of `listen_client` at which clients need no TLS, although others do.
+    pub listen_plaintext: Vec<SocketAddr>,
+    /// Whether other processes may listen on the same ports.
+    pub reuses_ports: bool,
+    /// How often a client of HTTP/2 is pinged, ms; 0: never.
+    pub ping_interval_ms: u64,
+    /// How long it may take to answer before its connection is closed, ms.
+    pub ping_timeout_ms: u64,
     /// Unix sockets on which clients are served too.
     pub listen_unix: Vec<PathBuf>,
     /// If any: plain HTTP and the gateway are served only here, and gRPC only elsewhere.
@@ -166,10 +213,22 @@ pub struct NodeConfig {
     pub extensive_metrics: bool,
     /// Where health and metrics are served in the clear, beside the client port; usually nowhere.
     pub listen_metrics: Vec<SocketAddr>,
+    /// The same with the TLS of the client port.
+    pub listen_metrics_tls: Vec<SocketAddr>,
+    /// A request that takes longer is logged, ms.
+    pub slow_request_ms: u64,
+    /// The same for a round of applying.
+    pub slow_apply_ms: u64,
+    /// Whether calls are traced.
+    pub tracing: Option<Tracing>,
     /// TLS of each port.
     pub tls: TlsSettings,
     /// How an empty directory becomes a member.
     pub start: Start,
+    /// If any: it replaces the list of a static start.
+    pub discovery: Option<Discovery>,
+    /// When the state is compared with that of the other members.
+    pub comparison: Comparing,
     /// Which life of the cluster this node is to take part in: a directory of an earlier one stays
     /// out. 0: that of its directory.
     pub epoch: u64,
@@ -219,7 +278,12 @@ impl NodeConfig {
         Self {
             name: name.into(),
             data_dir: data_dir.into(),
+            wal_dir: None,
             listen_client: vec![any_port],
+            listen_plaintext: Vec::new(),
+            reuses_ports: false,
+            ping_interval_ms: 7_200_000,
+            ping_timeout_ms: 20_000,
             listen_unix: Vec::new(),
             listen_http: Vec::new(),
             advertise_client_urls: Vec::new(),
@@ -230,8 +294,14 @@ impl NodeConfig {
             cors: Vec::new(),
             extensive_metrics: false,
             listen_metrics: Vec::new(),
+            listen_metrics_tls: Vec::new(),
+            slow_request_ms: 300,
+            slow_apply_ms: 100,
+            tracing: None,
             tls: TlsSettings::default(),
             start: Start::Managed,
+            discovery: None,
+            comparison: Comparing::default(),
             epoch: 0,
             force_new_cluster: false,
             quota_alarm: false,

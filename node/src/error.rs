@@ -27,6 +27,12 @@ pub enum RunError {
     /// The keys of JSON web tokens.
     #[error("--auth-token: {0}")]
     Jwt(String),
+    /// The directory of the log.
+    #[error("--wal-dir: {0}")]
+    WalDir(io::Error),
+    /// The first members are not in the DNS.
+    #[error("--discovery-srv: {0}")]
+    Discovery(String),
     /// The peer port.
     #[error(
         "cannot listen on {address} for peers: {source}. Choose a free address, or stop what holds \
@@ -59,6 +65,8 @@ impl RunError {
             | Self::Serve(_)
             | Self::Tls(_)
             | Self::Jwt(_)
+            | Self::WalDir(_)
+            | Self::Discovery(_)
             | Self::Settings(_)
             | Self::ListenPeer { .. }
             | Self::Random(_)

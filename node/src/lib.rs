@@ -16,6 +16,7 @@ mod auto_compaction;
 mod caller;
 mod codec;
 pub mod config;
+mod discovery;
 pub mod embed;
 mod env;
 mod error;
@@ -124,24 +125,20 @@ impl Node {
             );
         }
         let auto_compaction = settings.auto_compaction();
-        let (listeners, peer_addrs) = listen_peers(&RealNetwork, &config.listen_peer)?;
-        if config.advertise_peer_urls.is_empty() {
-            let scheme = if tls.peer.is_some() { "https" } else { "http" };
-            config.advertise_peer_urls = peer_addrs
-                .iter()
-                .map(|address| format!("{scheme}://{address}"))
-                .collect();
-        }
+        let (listeners, peer_addrs) = listen_peers(&mut config)?;
+        let disk = Arc::new(data_disk(&config)?);
+        discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
         let peers = PeerPort {
             listeners,
             dialer: Dialer::real(tls.peer.clone()),
         };
         let environment = Environment {
-            disk: Arc::new(RealDisk::new(&config.data_dir)),
+            disk: Arc::clone(&disk) as _,
             clock: Arc::clone(&clock),
             rng: Box::new(SystemRng::open().map_err(RunError::Random)?),
         };
         let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
+        disk.link_outlier().map_err(RunError::WalDir)?;
         let shutdown = CancellationToken::new();
         let service = Service::new(
             service_config,
@@ -222,13 +219,15 @@ impl Drop for Node {
     }
 }
 
-/// Runs a node until SIGTERM or SIGINT, then stops it in good order.
+/// Runs a node until SIGTERM, SIGINT or its removal, then stops it in good order.
 ///
 /// # Errors
 /// [`RunError`], when it does not start, or has to stop by itself.
 pub async fn run(config: NodeConfig) -> Result<(), RunError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
+    // Only through the admin service could its directory become that of another member.
+    let ends_when_removed = config.listen_admin.is_none();
     let mut node = Node::start(config)?;
     tracing::info!(
         clients = ?node.client_addrs(),
@@ -248,6 +247,9 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
     };
     tokio::select! {
         () = announce => {}
+        () = service.removed(), if ends_when_removed => {
+            tracing::warn!("stopping: this member was removed; its data directory is of no more use");
+        }
         ended = node.ended() => return ended,
         _ = terminate.recv() => tracing::info!("stopping: SIGTERM"),
         _ = interrupt.recv() => tracing::info!("stopping: SIGINT"),
@@ -277,14 +279,36 @@ fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
 
 type Listening = (Vec<Box<dyn Listener>>, Vec<SocketAddr>);
 
-fn listen_peers(network: &dyn Network, addresses: &[SocketAddr]) -> Result<Listening, RunError> {
+/// Peer URLs that are not given are those of the ports.
+fn listen_peers(config: &mut NodeConfig) -> Result<Listening, RunError> {
     let mut listeners = Vec::new();
     let mut bound = Vec::new();
-    for &address in addresses {
-        let listen = |source| RunError::ListenPeer { address, source };
-        let listener = network.listen(address).map_err(listen)?;
-        bound.push(listener.local_addr().map_err(listen)?);
+    for &address in &config.listen_peer {
+        let failed = |source| RunError::ListenPeer { address, source };
+        let listener = if config.reuses_ports {
+            RealNetwork::listen_shared(address)
+        } else {
+            RealNetwork.listen(address)
+        };
+        let listener = listener.map_err(failed)?;
+        bound.push(listener.local_addr().map_err(failed)?);
         listeners.push(listener);
     }
+    if config.advertise_peer_urls.is_empty() {
+        let scheme = config.tls.peer.as_ref().map_or("http", |_| "https");
+        let urls = bound.iter().map(|address| format!("{scheme}://{address}"));
+        config.advertise_peer_urls = urls.collect();
+    }
     Ok((listeners, bound))
+}
+
+fn data_disk(config: &NodeConfig) -> Result<RealDisk, RunError> {
+    let disk = RealDisk::new(&config.data_dir);
+    disk.close_if_empty();
+    match &config.wal_dir {
+        Some(dir) => disk
+            .with_outlier(member::WAL_DIR, dir)
+            .map_err(RunError::WalDir),
+        None => Ok(disk),
+    }
 }

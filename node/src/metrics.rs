@@ -63,7 +63,23 @@ families! {
             "Messages sent to clients.";
         grpc_handling: histogram_vec "grpc_server_handling_seconds" ["grpc_type", "grpc_service", "grpc_method"] {0.005, 2.0, 12}
             "Time from the beginning of a call to its end; with --metrics=extensive.";
-        pub hash_duration: histogram "etcd_mvcc_hash_rev_duration_seconds" {0.01, 2.0, 15}
+        pub hash_duration: histogram "etcd_mvcc_hash_duration_seconds" {0.01, 2.0, 15}
+            "Time to hash the whole history.";
+        pub range_duration: histogram_vec "etcd_server_range_duration_seconds" ["success"] {0.0001, 2.0, 20}
+            "Time from the arrival of a Range to its answer.";
+        pub snapshot_duration: histogram "etcd_disk_backend_snapshot_duration_seconds" {0.01, 2.0, 17}
+            "Time that a client has taken to fetch a snapshot.";
+        pub defrag_duration: histogram "etcd_disk_backend_defrag_duration_seconds" {0.1, 2.0, 13}
+            "Calls of Defragment, which take no time.";
+        _defrag_inflight: gauge "etcd_disk_defrag_inflight"
+            "Always 0: space is reclaimed in the background.";
+        pub put_bytes: gauge "etcd_debugging_mvcc_total_put_size_in_bytes"
+            "Bytes of keys and values in writes seen by this member.";
+        pub features: gauge_vec "etcd_server_feature_enabled" ["name", "stage"]
+            "1 for each of etcd's feature gates whose behaviour this member has.";
+        pub stream_failures: counter_vec "etcd_network_server_stream_failures_total" ["Type", "API"]
+            "Messages of streams that could not be sent or received.";
+        pub hash_rev_duration: histogram "etcd_mvcc_hash_rev_duration_seconds" {0.01, 2.0, 15}
             "Time to hash the history up to a revision.";
         request_duration: histogram_vec "etcd_server_request_duration_seconds" ["type", "success"] {0.001, 2.0, 14}
             "Time from the arrival of a request to its answer.";
@@ -182,6 +198,17 @@ pub struct MethodMetrics {
 pub struct RequestTimer {
     pub success: Histogram,
     pub failure: Histogram,
+}
+
+impl RequestTimer {
+    pub fn observe(&self, success: bool, seconds: f64) {
+        let timer = if success {
+            &self.success
+        } else {
+            &self.failure
+        };
+        timer.observe(seconds);
+    }
 }
 
 impl Default for Metrics {

@@ -17,3 +17,4 @@ mod provenance;
 mod quota;
 mod tls;
 mod watches;
+mod wire;

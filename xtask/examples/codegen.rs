@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
-const PROTOS: [&str; 7] = [
+const PROTOS: [&str; 8] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
@@ -22,6 +22,7 @@ const PROTOS: [&str; 7] = [
     "v3electionpb/v3election.proto",
     "quorate/admin/v1/admin.proto",
     "quorate/history/v1/history.proto",
+    "otlp/trace.proto",
 ];
 
 /// Packages that need server traits. etcd's services are routed by `node/src/server/grpc.rs`.
@@ -63,6 +64,8 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
     let set = compiler.file_descriptor_set();
 
     let mut descriptors = set.clone();
+    // Nothing of it is served.
+    descriptors.file.retain(|file| file.package() != "otlp");
     for file in &mut descriptors.file {
         file.source_code_info = None;
     }

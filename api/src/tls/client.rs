@@ -72,10 +72,9 @@ impl ClientTls {
             .with_safe_default_protocol_versions()
             .expect("the provider has suites for both versions");
         let builder = if material.skip_verify {
-            let verifier = Arc::new(AnyCertificate(Arc::clone(&provider)));
             builder
                 .dangerous()
-                .with_custom_certificate_verifier(verifier)
+                .with_custom_certificate_verifier(any_certificate())
         } else {
             builder.with_root_certificates(trusted(material)?)
         };
@@ -163,6 +162,10 @@ fn trusted(material: &Material) -> Result<RootCertStore, FileError> {
 
 /// Believes any certificate, as the user has asked for; that the other side holds its key is still
 /// checked.
+pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
+    Arc::new(AnyCertificate(super::provider()))
+}
+
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

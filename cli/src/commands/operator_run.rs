@@ -94,7 +94,8 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
             Level::Error => "error",
         },
         json: matches!(args.log_format, LogFormat::Json),
-        output: LogOutput::Stderr,
+        outputs: vec![LogOutput::Stderr],
+        rotation: None,
         warnings: Vec::new(),
     };
     logging::init(&log)

@@ -16,6 +16,9 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Printer, size};
 
+/// A sync of gigabytes would hold up that of a member on the same disk.
+const UNSYNCED_BYTES_MAX: usize = 2 << 20;
+
 /// Options of `snapshot`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -149,6 +152,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     let (mut stream, _channel) = client.open("not saved", open).await?;
     let broken = |status| client.refusal("not saved", &status);
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    let mut unsynced_bytes = 0;
     loop {
         let piece = tokio::select! {
             piece = stream.message() => piece.map_err(broken)?,
@@ -156,6 +160,11 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
         };
         let Some(piece) = piece else { break };
         part.write_all(&piece.blob)?;
+        unsynced_bytes += piece.blob.len();
+        if unsynced_bytes >= UNSYNCED_BYTES_MAX {
+            part.as_file().sync_data()?;
+            unsynced_bytes = 0;
+        }
     }
     part.as_file().sync_all()?;
     Snapshot::open(part.path(), true)?;

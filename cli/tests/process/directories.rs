@@ -152,12 +152,10 @@ fn a_removed_member_stays_out_when_it_comes_back_with_its_old_data() {
         &format!("http://127.0.0.1:{}", cluster.port(2) + 1),
     );
     cluster.spawn(2);
-    wait_for("the removed member to know", || {
-        cluster.log(2).contains("stays out")
-    });
-    // Also when it starts once more.
-    cluster.kill(2);
-    cluster.spawn(2);
+    assert_eq!(cluster.wait_exit(2), Some(0));
+    assert!(cluster.log(2).contains("stays out"));
+    // Also when it starts once more, and stays for whoever may give it another identity.
+    cluster.spawn_with(2, &["--listen-admin=127.0.0.1:0".to_owned()]);
     let gone = cluster.port(2);
     wait_for("it to say so", || {
         http(gone, "GET", "/readyz", "")

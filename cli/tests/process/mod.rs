@@ -3,6 +3,7 @@
 
 mod coordination;
 mod directories;
+mod flags;
 pub mod harness;
 mod histories;
 mod kill;

@@ -98,6 +98,8 @@ fn clients_are_served_on_a_unix_socket_and_on_a_port_for_http_alone() {
                 .unwrap()
                 .contains("etcdserver")
         );
+        let get = format!("quorate list a --endpoints unix://{}", socket.display());
+        run(&cluster, &get);
     }
     cluster.kill(0);
     cluster.spawn_with(

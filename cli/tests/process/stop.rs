@@ -2,6 +2,7 @@
 //! left.
 
 use super::harness::{Cluster, http, json, rounds, wait_for};
+use super::shell::run;
 
 /// What a member has logged since it was last told to stop.
 fn since_told(cluster: &Cluster, slot: usize) -> String {
@@ -92,4 +93,62 @@ fn a_leader_that_stops_alone_is_followed_by_another_at_once() {
         log.contains("CampaignRequested"),
         "told to campaign:\n{log}"
     );
+}
+
+/// Removes a member by asking another. Refusals that change nothing are repeated.
+fn remove(cluster: &Cluster, slot: usize, through: usize) {
+    let (_, status) = json(cluster.port(slot), "GET", "/status", "").expect("it runs");
+    let id = status["member_id"].as_str().expect("an ID");
+    let port = cluster.port(through);
+    let remove = format!("quorate member remove {id} --endpoints 127.0.0.1:{port} 2>&1");
+    wait_for("connections that are old enough", || {
+        let said = run(cluster, &format!("{remove} && echo done || true"));
+        assert!(
+            said.contains("done") || said.contains("unhealthy"),
+            "{said}"
+        );
+        said.contains("done")
+    });
+}
+
+/// Clients take that refusal for their own mistake, and do not ask another member.
+#[test]
+fn a_member_that_is_being_removed_never_calls_itself_a_learner() {
+    let cluster = Cluster::start();
+    let follower = (wait_leader(&cluster, &[0, 1, 2]) + 1) % 3;
+    std::thread::scope(|scope| {
+        scope.spawn(|| remove(&cluster, follower, (follower + 1) % 3));
+        wait_for("the member to end", || {
+            let answer = http(cluster.port(follower), "GET", "/key/a", "");
+            answer
+                .inspect(|(_, said)| assert!(!said.contains("learner"), "{said}"))
+                .is_err()
+        });
+    });
+}
+
+#[test]
+fn the_removal_of_a_leader_is_confirmed_and_ends_its_process() {
+    let mut cluster = Cluster::start();
+    let leader = wait_leader(&cluster, &[0, 1, 2]);
+    remove(&cluster, leader, (leader + 1) % 3);
+    assert_eq!(cluster.wait_exit(leader), Some(0));
+}
+
+#[test]
+fn after_a_crash_a_serializable_read_does_not_go_back_in_time() {
+    let mut cluster = Cluster::start();
+    let port = cluster.port(0);
+    http(port, "PUT", "/key/a", r#"{"value":"newest"}"#).unwrap();
+    (0..3).for_each(|slot| cluster.kill(slot));
+    // So that its reads wait for a leader however busy the machine is.
+    cluster.spawn_with(0, &["--election-timeout=20000".to_owned()]);
+    (1..3).for_each(|slot| cluster.spawn(slot));
+    wait_for("an answer", || {
+        let answer = http(port, "GET", "/key/a?serializable=true", "");
+        answer.is_ok_and(|(status, said)| {
+            assert_ne!(status, 404, "{said}");
+            said.contains("newest")
+        })
+    });
 }

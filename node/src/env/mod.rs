@@ -25,6 +25,10 @@ pub trait Clock: Send + Sync {
     fn monotonic_ns(&self) -> u64;
     /// Milliseconds since 1970, as the machine believes; may jump both ways.
     fn unix_ms(&self) -> u64;
+    /// Seconds since a reading of [`Clock::monotonic_ns`].
+    fn seconds_since(&self, began_ns: u64) -> f64 {
+        Duration::from_nanos(self.monotonic_ns().saturating_sub(began_ns)).as_secs_f64()
+    }
     /// Ends when so long has passed: for tasks, which share a thread. Their runtime keeps this
     /// time, and a test can turn it by hand there.
     fn timer(&self, duration: Duration) -> Timer {

@@ -122,19 +122,74 @@ pub fn raise_descriptor_limit() -> u64 {
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
+    /// A directory of the root that lies below another path instead.
+    outlier: Option<(&'static str, PathBuf)>,
 }
 
 impl RealDisk {
     /// The tree below `root`, which is created (with its parents) by [`Disk::create_dir`] of `""`.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into() }
+        Self {
+            root: root.into(),
+            outlier: None,
+        }
+    }
+
+    /// Keeps others out of a root that holds nothing yet, as `mkdir` or a new volume leave it.
+    pub fn close_if_empty(&self) {
+        let is_empty = |names: Vec<String>| names.iter().all(|name| name == "lost+found");
+        // Not `/tmp` or the like, which everybody shares.
+        let is_open = |mode| mode & 0o007 != 0 && mode & 0o1000 == 0;
+        if self.list("").is_ok_and(is_empty) && self.mode("").is_ok_and(is_open) {
+            // Who opens it says what to do if this fails.
+            let _ = std::fs::set_permissions(&self.root, PermissionsExt::from_mode(DIR_MODE));
+        }
+    }
+
+    /// The same tree, whose directory `name` lies below `parent`.
+    ///
+    /// # Errors
+    /// That directory is somewhere else at present: nothing is moved.
+    pub fn with_outlier(mut self, name: &'static str, parent: &Path) -> io::Result<Self> {
+        let (usual, parent) = (self.root.join(name), std::path::absolute(parent)?);
+        let resolved = |path: &Path| path.canonicalize().ok();
+        if resolved(&parent).is_some_and(|it| Some(it) == resolved(&self.root))
+            || parent == std::path::absolute(&self.root)?
+        {
+            return Ok(self);
+        }
+        if let Some(present) = resolved(&usual)
+            && Some(&present) != resolved(&parent.join(name)).as_ref()
+        {
+            return Err(io::Error::other(format!(
+                "the log of this member is {}; move that directory into {} first",
+                present.display(),
+                parent.display()
+            )));
+        }
+        create_with_parents(&parent)?;
+        self.outlier = Some((name, parent));
+        Ok(self)
+    }
+
+    /// Leaves a symbolic link where the outlier would be, for whoever is not told of it.
+    pub fn link_outlier(&self) -> io::Result<()> {
+        let Some((name, parent)) = &self.outlier else {
+            return Ok(());
+        };
+        let link = self.root.join(name);
+        if link.is_symlink() {
+            std::fs::remove_file(&link)?;
+        }
+        std::os::unix::fs::symlink(parent.join(name), link)?;
+        self.sync_dir("")
     }
 
     fn path(&self, path: &str) -> PathBuf {
-        if path.is_empty() {
-            self.root.clone()
-        } else {
-            self.root.join(path)
+        match &self.outlier {
+            _ if path.is_empty() => self.root.clone(),
+            Some((name, parent)) if Path::new(path).starts_with(name) => parent.join(path),
+            Some(_) | None => self.root.join(path),
         }
     }
 }
@@ -186,11 +241,18 @@ impl Disk for RealDisk {
         for entry in std::fs::read_dir(self.path(dir))? {
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
+        if let ("", Some((name, _))) = (dir, &self.outlier) {
+            names.retain(|other| other != name);
+            names.extend(self.exists(name)?.then(|| (*name).to_owned()));
+        }
         names.sort_unstable();
         Ok(names)
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        if let ("", Some((_, parent))) = (dir, &self.outlier) {
+            std::fs::File::open(parent)?.sync_all()?;
+        }
         std::fs::File::open(self.path(dir))?.sync_all()
     }
 

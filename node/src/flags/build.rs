@@ -1,9 +1,13 @@
 //! From checked syntax to a [`NodeConfig`]: etcd's static flags.
 
+use super::compaction::duration_ms;
 use super::error::UsageError;
 use super::read::Raw;
-use super::{CalledAs, LogConfig, LogOutput, hot, tls, tokens, urls};
-use crate::config::{InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start};
+use super::{hot, observing, tls, tokens, urls};
+use crate::config::{
+    Comparing, Discovery, InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start,
+};
+use quorate_api::host::is_host;
 use std::path::PathBuf;
 
 /// Longest election timeout, ms (as in etcd).
@@ -53,6 +57,10 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     let config = NodeConfig {
         data_dir,
         listen_client: urls::listen_addresses("listen-client-urls", client)?,
+        listen_plaintext: match tls.client {
+            Some(_) => urls::listen_addresses_with("listen-client-urls", client, false)?,
+            None => Vec::new(),
+        },
         listen_unix: urls::socket_paths("listen-client-urls", client),
         listen_http: match raw.text("listen-client-http-urls") {
             "" => Vec::new(),
@@ -65,7 +73,7 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
             "" => None,
             text => Some(urls::listen_address("listen-admin", text)?),
         },
-        listen_metrics: metrics(raw.text("listen-metrics-urls"))?,
+        discovery: discovery(raw)?,
         tls,
         start,
         ..NodeConfig::managed(name, PathBuf::new())
@@ -73,21 +81,34 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     with_limits(raw, config)
 }
 
-pub(super) fn metrics(text: &str) -> Result<Vec<std::net::SocketAddr>, UsageError> {
-    if text.is_empty() {
-        return Ok(Vec::new());
+fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
+    let (domain, name) = (raw.text("discovery-srv"), raw.text("discovery-srv-name"));
+    let why = match domain {
+        "" if name.is_empty() => return Ok(None),
+        "" => "--discovery-srv-name needs --discovery-srv",
+        _ if raw.is_set("initial-cluster") => {
+            "--discovery-srv and --initial-cluster exclude each other"
+        }
+        _ if !is_host(domain) => "--discovery-srv takes a domain, such as example.org",
+        _ => {
+            refuse_if_managed(raw, "discovery-srv")?;
+            let (domain, name) = (domain.to_owned(), name.to_owned());
+            return Ok(Some(Discovery { domain, name }));
+        }
+    };
+    Err(UsageError::invalid(why.to_owned()))
+}
+
+fn comparing(raw: &Raw) -> Result<Comparing, UsageError> {
+    let ms = |flag| duration_ms(flag, raw.text(flag));
+    let mut periods = vec![ms("corrupt-check-time")?];
+    if raw.bool("compact-hash-check-enabled")? {
+        periods.push(ms("compact-hash-check-time")?);
     }
-    let flag = "listen-metrics-urls";
-    if let Some(url) = urls::list(flag, text)?
-        .iter()
-        .find(|url| urls::is_secure(url))
-    {
-        return Err(UsageError::invalid(format!(
-            "--{flag} \"{url}\": this port is for those who have no certificate and has no TLS; \
-             write http://. The client port serves the same over TLS"
-        )));
-    }
-    urls::listen_addresses(flag, text)
+    Ok(Comparing {
+        at_start: raw.bool("initial-corrupt-check")?,
+        every_ms: periods.into_iter().filter(|ms| *ms > 0).min(),
+    })
 }
 
 fn managed(raw: &Raw) -> Result<Start, UsageError> {
@@ -257,7 +278,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
     // As in etcd, 0 means the default, and anything else at least 100 ms.
     let flag = "watch-progress-notify-interval";
-    if let ms @ 1.. = super::compaction::duration_ms(flag, raw.text(flag))? {
+    if let ms @ 1.. = duration_ms(flag, raw.text(flag))? {
         config.watch_progress_ms = ms.max(100);
     }
     let learners = positive(raw, "max-learners")?;
@@ -285,15 +306,20 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
         ));
     }
     config.cors = urls::origins("cors", raw.text("cors"))?;
-    config.extensive_metrics = match raw.text("metrics") {
-        "basic" => false,
-        "extensive" => true,
-        other => {
-            return Err(UsageError::invalid(format!(
-                "--metrics \"{other}\" is neither basic nor extensive"
-            )));
-        }
+    observing::configure(raw, &mut config)?;
+    config.comparison = comparing(raw)?;
+    config.reuses_ports = raw.bool("socket-reuse-port")?;
+    let ms = |flag| duration_ms(flag, raw.text(flag));
+    config.ping_timeout_ms = ms("grpc-keepalive-timeout")?;
+    config.ping_interval_ms = match ms("grpc-keepalive-interval")? {
+        // As in etcd.
+        ms @ 1.. if config.ping_timeout_ms > 0 => ms.max(1000),
+        _ => 0,
     };
+    if !raw.text("wal-dir").is_empty() {
+        refuse_if_managed(raw, "wal-dir")?;
+        config.wal_dir = Some(PathBuf::from(raw.text("wal-dir")));
+    }
     config.gateway = raw.bool("enable-grpc-gateway")?;
     config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
     config.history_authors = raw.bool("history-authors")?;
@@ -325,39 +351,4 @@ fn positive(raw: &Raw, flag: &str) -> Result<u64, UsageError> {
         .ok()
         .filter(|number| *number > 0)
         .ok_or_else(|| UsageError::invalid(format!("--{flag}={number} must be greater than 0")))
-}
-
-pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageError> {
-    let json = match raw.text("log-format") {
-        "" => called_as == CalledAs::Etcd,
-        "json" => true,
-        "console" => false,
-        other => {
-            return Err(UsageError::invalid(format!(
-                "--log-format \"{other}\" is neither json nor console"
-            )));
-        }
-    };
-    let output = match raw.text("log-outputs") {
-        "default" | "stderr" => LogOutput::Stderr,
-        "stdout" => LogOutput::Stdout,
-        "systemd/journal" => {
-            return Err(UsageError::invalid(
-                "--log-outputs systemd/journal is not served; systemd collects stderr by itself"
-                    .to_owned(),
-            ));
-        }
-        path if path.contains(',') => {
-            return Err(UsageError::invalid(format!(
-                "--log-outputs \"{path}\" names several outputs; one is served"
-            )));
-        }
-        path => LogOutput::File(PathBuf::from(path)),
-    };
-    Ok(LogConfig {
-        level: hot::log_level(raw)?,
-        json,
-        output,
-        warnings: raw.warnings.clone(),
-    })
 }

@@ -11,6 +11,7 @@ mod file;
 mod gates;
 mod help;
 mod hot;
+mod observing;
 mod read;
 mod settings;
 mod short;
@@ -56,9 +57,30 @@ pub struct LogConfig {
     /// One JSON object a line, as etcd prints them; otherwise plain text.
     pub json: bool,
     /// Where the lines go.
-    pub output: LogOutput,
+    pub outputs: Vec<LogOutput>,
+    /// Whether files among them are kept small.
+    pub rotation: Option<Rotation>,
     /// Lines to log at the start: settings that were accepted without effect.
     pub warnings: Vec<String>,
+}
+
+/// When a log file is set aside, and for how long it is kept then; 0 is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Rotation {
+    /// Size of a file, MiB; 0 for 100.
+    #[serde(rename = "maxsize")]
+    pub mib_max: u32,
+    /// Age of one that was set aside.
+    #[serde(rename = "maxage")]
+    pub days_max: u32,
+    /// Number of these.
+    #[serde(rename = "maxbackups")]
+    pub files_max: u32,
+    /// Whether they are compressed.
+    pub compress: bool,
+    /// Refused: names have the time in UTC.
+    localtime: bool,
 }
 
 /// Where log lines go.
@@ -93,15 +115,14 @@ pub fn parse(
         build::refuse_if_managed(&raw, "config-file")?;
         raw = file::read(path)?;
     }
-    raw.warnings
-        .extend(gates::warnings(raw.text("feature-gates"))?);
+    gates::resolve(&mut raw)?;
     tls::drop_unused_peer_files(&mut raw);
     let config = if raw.is_set("id") || raw.is_set("port") || raw.is_set("peers") {
         short::build(&raw)?
     } else {
         build::build(&raw)?
     };
-    let log = build::log(called_as, &raw)?;
+    let log = observing::log(called_as, &raw)?;
     Ok(Request::Run(Box::new(config), log))
 }
 

@@ -36,6 +36,10 @@ impl Raw {
         self.values.contains_key(name)
     }
 
+    pub(super) fn set(&mut self, name: &'static str, value: &str) {
+        self.values.insert(name, value.to_owned());
+    }
+
     pub(super) fn unset(&mut self, name: &str) {
         self.values.remove(name);
     }

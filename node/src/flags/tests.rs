@@ -2,7 +2,7 @@
 
 use super::{CalledAs, LogOutput, Request, parse};
 use crate::config::{AutoCompaction, InitialState, NodeConfig, Start};
-use crate::tls::{Allowed, Callers, Version};
+use crate::tls::{Allowed, Callers, Own, Version};
 use std::collections::BTreeMap;
 
 fn request(line: &str, env: &[(&str, &str)]) -> Result<Request, super::UsageError> {
@@ -99,7 +99,10 @@ fn the_environment_is_read_and_must_not_contradict_a_flag() {
     let Ok(Request::Run(config, log)) = request("", &env) else {
         panic!()
     };
-    assert_eq!((config.name.as_str(), log.output), ("e", LogOutput::Stderr));
+    assert_eq!(
+        (config.name.as_str(), log.outputs),
+        ("e", vec![LogOutput::Stderr])
+    );
     let error = request("--name f", &env).unwrap_err();
     assert!(error.message.contains("ETCD_NAME"), "{error}");
     let Ok(Request::Run(_, log)) = request("", &[("ETCD_NONSENSE", "1")]) else {
@@ -149,8 +152,8 @@ fn wrong_flags_and_values_are_named_with_their_remedy() {
         ("--cors example.org", 1, "is not an origin"),
         ("--cors https://*.example.org", 1, "is not an origin"),
         ("--metrics all", 1, "neither basic nor extensive"),
-        ("--auto-tls", 1, "this version does not do"),
-        ("--unsafe-no-fsync", 1, "this version does not do"),
+        ("--auto-tls", 1, "write https://"),
+        ("--enable-v2", 1, "this version does not do"),
         ("--log-level loud", 1, "none of debug, info, warn, error"),
         ("--log-format xml", 1, "neither json nor console"),
         ("--name a/b", 1, "a name has 1 to"),
@@ -354,7 +357,7 @@ fn the_tls_flags_of_etcd_mean_what_they_mean_there() {
          --tls-min-version TLS1.3 {PEER_TLS} --peer-cert-allowed-cn member"
     ));
     let client = config.tls.client.expect("client TLS");
-    assert_eq!(client.cert_file.to_str(), Some("c.pem"));
+    assert!(matches!(&client.own, Own::Files { cert, .. } if cert.ends_with("c.pem")));
     assert_eq!(client.callers, Callers::Required);
     assert_eq!(client.version_min, Version::Tls13);
     assert!(!config.hot.client_plaintext);
@@ -385,10 +388,10 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
         (format!("{https} --cert-file c"), "--cert-file without --key-file"),
         (format!("{https} --key-file c"), "--key-file without --cert-file"),
         (
-            "--listen-client-urls https://127.0.0.1:1,http://127.0.0.1:3 --cert-file c --key-file k \
+            "--listen-client-urls https://127.0.0.1:1,http://127.0.0.1:0 --cert-file c --key-file k \
              --advertise-client-urls https://h:1"
                 .to_owned(),
-            "\"http://127.0.0.1:3\" is plaintext",
+            "\"http://127.0.0.1:0\" is plaintext",
         ),
         (format!("{https} --cert-file c --key-file k --client-cert-auth"), "needs --trusted-ca-file"),
         ("--trusted-ca-file ca".to_owned(), "--trusted-ca-file without --cert-file"),
@@ -431,18 +434,64 @@ fn warnings(line: &str) -> String {
 
 #[test]
 fn what_installers_pass_regardless_starts_with_a_warning() {
-    assert!(warnings("--feature-gates=InitialCorruptCheck=true").contains("hashkv"));
-    assert!(warnings("--experimental-initial-corrupt-check").contains("no effect"));
+    assert!(warnings("--feature-gates=LeaseCheckpoint=true").contains("always on"));
+    assert!(warnings("--unsafe-no-fsync").contains("no effect"));
     let plain = "--listen-peer-urls http://127.0.0.1:1 --peer-cert-file c --peer-key-file k";
     assert!(warnings(plain).contains("can act as a member"));
     assert!(config(plain).tls.peer.is_none());
 }
 
 #[test]
+fn members_compare_their_states_by_any_of_etcds_switches() {
+    for (line, at_start, every_ms) in [
+        ("", false, None),
+        ("--feature-gates=InitialCorruptCheck=true", true, None),
+        (
+            "--experimental-initial-corrupt-check --corrupt-check-time=2s",
+            true,
+            Some(2000),
+        ),
+        (
+            "--feature-gates=CompactHashCheck=true --corrupt-check-time=1h",
+            false,
+            Some(60_000),
+        ),
+    ] {
+        let found = config(line).comparison;
+        assert_eq!(
+            (found.at_start, found.every_ms),
+            (at_start, every_ms),
+            "{line}"
+        );
+    }
+}
+
+#[test]
 fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
     for (line, part) in [
         ("--feature-gates=Fast=true", "names no gate"),
-        ("--feature-gates=CompactHashCheck=true", "not served"),
+        ("--feature-gates=PriorityRequest=true", "not served"),
+        ("--enable-log-rotation", "needs a file"),
+        (
+            r#"--enable-log-rotation --log-outputs=f --log-rotation-config-json={"size":1}"#,
+            "`maxsize`",
+        ),
+        (
+            "--enable-distributed-tracing --distributed-tracing-sampling-rate=-1",
+            "between 0 and",
+        ),
+        (
+            "--discovery-srv=example.org --initial-cluster=default=http://localhost:2380",
+            "exclude each other",
+        ),
+        (
+            "--managed --listen-admin=127.0.0.1:1 --wal-dir=w",
+            "whoever manages",
+        ),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-client-cert-auth",
+            "cannot verify",
+        ),
         ("--auth-token=jwt,sign-method=none", "choose EdDSA"),
         ("--auth-token=jwt,sign-method=HS256,key=k", "priv-key="),
         ("--listen-peer-urls=unix://a", "only --listen-client-urls"),

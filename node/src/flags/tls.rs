@@ -1,14 +1,14 @@
 //! The flags of TLS: etcd's for clients and peers, ours for the admin port.
 //!
-//! One rule above all: a port is never plaintext where TLS was asked for, and never half of each.
-//! The scheme of its URLs and its certificate files must say the same. `--client-plaintext` alone
-//! lets clients without TLS in as well, said and not guessed; etcd's one exception is
-//! [`drop_unused_peer_files`]. No file is opened here.
+//! One rule above all: a port is never plaintext where TLS was asked for. The scheme of its URLs
+//! and its certificate files must say the same. Clients without TLS get in beside the others only
+//! where that is said: by `--client-plaintext`, or an `http://` beside an `https://`. etcd's one
+//! exception is [`drop_unused_peer_files`]. No file is opened here.
 
 use super::error::UsageError;
 use super::read::Raw;
 use super::urls;
-use crate::tls::{Allowed, Callers, CipherSuite, PortTls, Settings, Version, cipher_suite};
+use crate::tls::{Allowed, Callers, CipherSuite, Own, PortTls, Settings, Version, cipher_suite};
 use std::path::PathBuf;
 
 /// Every flag of TLS: none of them goes with the short form.
@@ -34,6 +34,8 @@ pub(super) const FLAGS: &[&str] = &[
     "admin-key-file",
     "admin-trusted-ca-file",
     "admin-cert-allowed-cn",
+    "auto-tls",
+    "peer-auto-tls",
     "tls-min-version",
     "tls-max-version",
     "cipher-suites",
@@ -44,6 +46,8 @@ struct Names {
     key: &'static str,
     ca: &'static str,
     crl: Option<&'static str>,
+    /// Asks for a certificate that the node makes itself.
+    auto: Option<&'static str>,
     /// Flags that mean nothing without a certificate.
     others: &'static [&'static str],
 }
@@ -53,6 +57,7 @@ const CLIENT: Names = Names {
     key: "key-file",
     ca: "trusted-ca-file",
     crl: Some("client-crl-file"),
+    auto: Some("auto-tls"),
     others: &[
         "client-cert-auth",
         "client-cert-optional",
@@ -66,6 +71,7 @@ const PEER: Names = Names {
     key: "peer-key-file",
     ca: "peer-trusted-ca-file",
     crl: Some("peer-crl-file"),
+    auto: Some("peer-auto-tls"),
     others: &[
         "peer-client-cert-auth",
         "peer-client-cert-file",
@@ -80,6 +86,7 @@ const ADMIN: Names = Names {
     key: "admin-key-file",
     ca: "admin-trusted-ca-file",
     crl: None,
+    auto: None,
     others: &["admin-cert-allowed-cn"],
 };
 
@@ -107,7 +114,7 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
 pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
     let mut listened = raw.text("listen-peer-urls").split(',');
     if !raw.is_set("listen-peer-urls")
-        || raw.text(PEER.cert).is_empty()
+        || raw.text(PEER.cert).is_empty() && raw.bool("peer-auto-tls").ok() != Some(true)
         || listened.any(|url| urls::is_secure(url.trim()))
     {
         return;
@@ -116,7 +123,7 @@ pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
         raw.unset(flag);
     }
     raw.warnings.push(
-        "--listen-peer-urls is plaintext, so --peer-cert-file is not used, and anybody who reaches \
+        "--listen-peer-urls is plaintext, so its certificate is not used, and anybody who reaches \
          that port can act as a member; write https://"
             .to_owned(),
     );
@@ -246,7 +253,22 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let Some(mut tls) = files else {
         return Ok(None);
     };
+    if matches!(tls.own, Own::SelfSigned { .. }) && tls.trusted_ca_file.is_none() {
+        return match PEER.others.iter().find(|flag| is_given(raw, flag)) {
+            Some(flag) => refuse(format!(
+                "--{flag} with --peer-auto-tls: such members cannot verify each other"
+            )),
+            None => Ok(Some(tls)),
+        };
+    }
     require_ca(&PEER, &tls)?;
+    if matches!(tls.own, Own::SelfSigned { .. }) {
+        return refuse(
+            "--peer-auto-tls with --peer-trusted-ca-file: no member would have a certificate of that \
+             authority; give --peer-cert-file and --peer-key-file"
+                .to_owned(),
+        );
+    }
     tls.callers = Callers::Required;
     tls.dial_with = match (
         file(raw, "peer-client-cert-file"),
@@ -298,15 +320,25 @@ fn admin(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
 /// Certificate, key and CA of a port; `None`: it has none of them.
 fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let (cert, key, ca) = (names.cert, names.key, names.ca);
-    let (certificate, private) = match (file(raw, cert), file(raw, key)) {
-        (Some(certificate), Some(private)) => (certificate, private),
+    let is_auto = names.auto.map(|flag| raw.bool(flag)).transpose()? == Some(true);
+    let own = match (file(raw, cert), file(raw, key)) {
+        (Some(cert), Some(key)) => Own::Files { cert, key },
+        (None, None) if is_auto => match raw.number("self-signed-cert-validity")? {
+            years @ 1..=100 => Own::SelfSigned {
+                years: years.unsigned_abs(),
+            },
+            years => {
+                return refuse(format!(
+                    "--self-signed-cert-validity={years} is not 1 to 100"
+                ));
+            }
+        },
         (Some(_), None) => return refuse(format!("--{cert} without --{key}: give both")),
         (None, Some(_)) => return refuse(format!("--{key} without --{cert}: give both")),
         (None, None) => {
             let alone = std::iter::once(&ca).chain(&names.crl).chain(names.others);
             for flag in alone {
-                let text = raw.text(flag);
-                if !text.is_empty() && text != "false" {
+                if is_given(raw, flag) {
                     return refuse(format!(
                         "--{flag} without --{cert} and --{key}: the port would be plaintext; give \
                          all of them, or none"
@@ -322,7 +354,7 @@ fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, U
         version_min: common.version_min,
         version_max: common.version_max,
         cipher_suites: common.cipher_suites.clone(),
-        ..PortTls::new(certificate, private)
+        ..PortTls::showing(own)
     }))
 }
 
@@ -334,9 +366,13 @@ fn schemes_agree(
     has_certificate: bool,
 ) -> Result<(), UsageError> {
     let (cert, key) = (names.cert, names.key);
-    for url in urls::list(flag, raw.text(flag))? {
+    let all = urls::list(flag, raw.text(flag))?;
+    let may_mix = flag == "listen-client-urls" && all.iter().any(|url| urls::is_secure(url));
+    for url in all {
         match (urls::is_secure(&url), has_certificate) {
             (true, true) | (false, false) => {}
+            // A port that the system chooses could not be told from the others.
+            (false, true) if may_mix && url.starts_with("http") && !url.ends_with(":0") => {}
             (true, false) => {
                 return refuse(format!("--{flag} \"{url}\" needs --{cert} and --{key}"));
             }
@@ -360,6 +396,10 @@ fn require_ca(names: &Names, tls: &PortTls) -> Result<(), UsageError> {
         ));
     }
     Ok(())
+}
+
+fn is_given(raw: &Raw, flag: &str) -> bool {
+    !matches!(raw.text(flag), "" | "false")
 }
 
 fn file(raw: &Raw, flag: &str) -> Option<PathBuf> {

@@ -106,9 +106,26 @@ pub(super) fn listen_addresses(flag: &str, text: &str) -> Result<Vec<SocketAddr>
                  machine, or on 0.0.0.0 for all of them"
             ))
         })?;
-        addresses.push(SocketAddr::new(ip, port));
+        let address = SocketAddr::new(ip, port);
+        if port == 0 || !addresses.contains(&address) {
+            addresses.push(address);
+        }
     }
     Ok(addresses)
+}
+
+/// Of those URLs of a list that have TLS, or have none.
+pub(super) fn listen_addresses_with(
+    flag: &str,
+    text: &str,
+    tls: bool,
+) -> Result<Vec<SocketAddr>, UsageError> {
+    let mut urls = list(flag, text)?;
+    urls.retain(|url| is_secure(url) == tls);
+    if urls.is_empty() {
+        return Ok(Vec::new());
+    }
+    listen_addresses(flag, &urls.join(","))
 }
 
 pub(super) fn listen_address(flag: &str, text: &str) -> Result<SocketAddr, UsageError> {

@@ -31,7 +31,8 @@ pub(super) fn hash_kv(shared: &Shared, wanted: i64) -> Result<HashKv, Error> {
         let kept = shared.pin(&state, state.compacted);
         (revision, state.revision, state.compacted, kept)
     };
-    let mut hash = 0;
+    // Not 0, which JSON would leave out.
+    let mut hash = crc32c::crc32c(b"key");
     let mut from = Some(Vec::new());
     while let Some(start) = from.take() {
         let mut versions = Vec::new();
@@ -72,8 +73,9 @@ fn counted(entry: Entry<'_>, revision: i64, compacted: i64) -> impl Iterator<Ite
         .versions()
         .zip(next)
         .filter(move |(version, next)| {
-            version.main <= revision
-                && (version.main > compacted || *next > compacted && !version.is_deletion())
+            // A deletion at the very revision of the compaction is kept, for watchers.
+            let is_kept = !version.is_deletion() || version.main == compacted;
+            version.main <= revision && (version.main > compacted || *next > compacted && is_kept)
         })
         .map(|(version, _)| *version)
 }

@@ -232,6 +232,9 @@ pub struct MemberStatus {
     /// Who leads; 0 for nobody known.
     pub leader: u64,
     pub role: Role,
+    /// A learner that clients were told is one. A voter on its way in or out is a learner to Raft
+    /// alone, and serves like any follower.
+    pub is_standby: bool,
     pub commit: u64,
     pub applied: u64,
     pub durable: u64,

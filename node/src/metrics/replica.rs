@@ -113,6 +113,12 @@ families! {
             "Entries made durable by one sync.";
         pub wal_segments: gauge "quorate_wal_segments"
             "Segments of the write-ahead log, spare ones included.";
+        pub snapshot_sync_seconds: histogram "etcd_snap_db_fsync_duration_seconds" {0.001, 2.0, 14}
+            "Time of a sync of a snapshot that arrives.";
+        pub snapshot_save_seconds: histogram "etcd_snap_db_save_total_duration_seconds" {0.1, 2.0, 10}
+            "Time until a snapshot that arrives is on the disk and verified.";
+        pub snapshot_base_seconds: histogram "etcd_snap_fsync_duration_seconds" {0.001, 2.0, 14}
+            "Time to note durably that the log begins behind a snapshot.";
         pub history_sync_seconds: histogram "etcd_disk_backend_commit_duration_seconds" {0.001, 2.0, 14}
             "Time of a sync of the revision log.";
         pub history_unsynced_bytes: gauge "quorate_history_unsynced_bytes"
@@ -189,6 +195,11 @@ pub struct PeerMetrics {
 }
 
 impl NetworkMetrics {
+    /// As in etcd, a member knows itself too.
+    pub fn know(&self, local: &str) {
+        self.known.with_label_values(&[local, local]).set(1);
+    }
+
     /// The families of one peer; its series exist from then on.
     pub fn peer(&self, local: u64, remote: u64) -> PeerMetrics {
         let (local, remote) = (format!("{local:x}"), format!("{remote:x}"));

@@ -177,6 +177,14 @@ pub enum PeerMessage {
         call: u64,
         answers: Vec<Option<u64>>,
     },
+    /// Whether the receiver's state had this digest when it had applied `index`.
+    Compare {
+        index: LogIndex,
+        digest: u64,
+    },
+    Compared {
+        is_equal: bool,
+    },
 }
 
 impl PeerMessage {
@@ -189,6 +197,8 @@ impl PeerMessage {
             | Self::ForwardRefused { .. }
             | Self::CallReply { .. }
             | Self::LeasesReply { .. }
+            | Self::Compare { .. }
+            | Self::Compared { .. }
             | Self::Ping { .. }
             | Self::Pong { .. }
             | Self::HistoryWanted { .. } => false,

@@ -14,14 +14,15 @@ use super::receive::{Pieces, RequestBody, receive};
 use super::reply::Payload;
 use super::seats::Seat;
 use super::streams::{Answers, Requests, Streamed};
-use super::{grpc, http_routes};
+use super::{gateway, grpc, http_routes};
 use crate::kv::Caller;
 use crate::service::budget::{Held, SMALL_BYTES};
 use crate::service::{Client, Status};
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use h2::server::SendResponse;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header, request};
 use http_body::{Body, Frame};
 use http_body_util::{Either, Full, StreamBody};
@@ -35,8 +36,8 @@ use std::fmt::Display;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -76,6 +77,8 @@ pub(super) struct Connection {
     /// Whether nobody in between can read or change what is said.
     pub(super) is_secure: bool,
     pub(super) surface: Surface,
+    /// The request with which it has become a WebSocket.
+    pub(super) upgrade: OnceLock<request::Parts>,
     unfinished: AtomicUsize,
 }
 
@@ -90,6 +93,7 @@ impl Connection {
             client: context.service.client(caller),
             is_secure,
             surface,
+            upgrade: OnceLock::new(),
             unfinished: AtomicUsize::new(0),
             context,
         }
@@ -161,7 +165,14 @@ where
     if let Ok(Ok((protocol, read))) = found {
         let io = ClientIo::new(read, io);
         match protocol {
-            Protocol::Http1 => http1(&connection, io, &seat).await,
+            Protocol::Http1 => {
+                http1(&connection, io, &seat).await;
+                if let Some(head) = connection.upgrade.get() {
+                    let call = Box::pin(gateway::upgraded(&connection, head));
+                    let call = seated(&connection, &seat, call);
+                    seat.closing().run_until_cancelled(call).await;
+                }
+            }
             Protocol::Http2 => http2(&connection, io, &seat).await,
         }
     }
@@ -223,6 +234,10 @@ where
     let Ok(Ok(mut http)) = handshake else {
         return;
     };
+    let mut silent = pin!(falls_silent(
+        http.ping_pong(),
+        connection.context.config.pings
+    ));
     let mut exchanges = FuturesUnordered::new();
     let mut closing = pin!(seat.closing().cancelled());
     let mut is_closing = false;
@@ -254,6 +269,9 @@ where
             if moved {
                 continue;
             }
+            if silent.as_mut().poll(task).is_ready() {
+                return Poll::Ready(false);
+            }
             let is_asking = exchanges.len() > connection.unfinished.load(Ordering::Relaxed);
             let is_waiting = is_asking || connection.client.unsent.is_held();
             seat.set_waiting(is_waiting);
@@ -268,6 +286,22 @@ where
         // A client that takes this as it is meant repeats elsewhere what it had begun to ask.
         http.abrupt_shutdown(Reason::NO_ERROR);
         let _ = timeout(FAREWELL_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
+    }
+}
+
+/// Ends when the client has not answered a ping in time.
+async fn falls_silent(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
+    let Some((mut pings, (interval, patience))) = pings.zip(times) else {
+        return std::future::pending().await;
+    };
+    loop {
+        tokio::time::sleep(interval).await;
+        if !matches!(
+            timeout(patience, pings.ping(Ping::opaque())).await,
+            Ok(Ok(_))
+        ) {
+            return;
+        }
     }
 }
 
@@ -344,19 +378,24 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
     })
 }
 
+/// Does work during which the client keeps its seat, once it has finished asking.
+async fn seated<F: Future + Unpin>(connection: &Connection, seat: &Seat, mut work: F) -> F::Output {
+    poll_fn(|task| {
+        let polled = work.poll_unpin(task);
+        seat.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
+        polled
+    })
+    .await
+}
+
 async fn http1<S>(connection: &Connection, io: S, seat: &Seat)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = |head: request::Parts, body: Incoming| async move {
         seat.asked();
-        let mut answer = pin!(plain(connection, &head, Either::Left(body)));
-        let answer = poll_fn(|task| {
-            let polled = answer.as_mut().poll(task);
-            seat.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
-            polled
-        });
-        let answer = answer.await;
+        let answer = pin!(plain(connection, &head, Either::Left(body)));
+        let answer = seated(connection, seat, answer).await;
         // A large one has yet to be sent.
         let is_endless = matches!(answer.body(), Payload::Endless(_));
         seat.set_waiting(is_endless || connection.client.unsent.is_held());
@@ -382,7 +421,7 @@ pub(super) async fn http1_with<S, F>(
     stop: CancellationToken,
     answer: impl Fn(request::Parts, Incoming) -> F,
 ) where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Future<Output = Response<Payload>>,
 {
     let service = service_fn(|request: Request<Incoming>| {
@@ -403,6 +442,7 @@ pub(super) async fn http1_with<S, F>(
             .max_headers(100)
             .max_buf_size(HEADER_BYTES_MAX as usize)
             .serve_connection(TokioIo::new(io), service)
+            .with_upgrades()
     );
     tokio::select! {
         // An error means that the client has gone or spoke nonsense, and hyper has answered.

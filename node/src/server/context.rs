@@ -5,7 +5,8 @@ use super::origin::Hosts;
 use super::reflection::Reflection;
 use super::seats::connections_max;
 use super::secure::HANDSHAKES_MAX;
-use crate::config::NodeConfig;
+use super::spans::Spans;
+use crate::config::{NodeConfig, Tracing};
 use crate::metrics::Metrics;
 use crate::service::{INFLIGHT_REQUESTS_MAX, Service};
 use crate::settings::Settings;
@@ -14,6 +15,7 @@ use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -25,10 +27,16 @@ const _: () = assert!((CONCURRENT_STREAMS_MAX as usize) < INFLIGHT_REQUESTS_MAX)
 #[derive(Clone, Debug)]
 pub struct Config {
     pub listen_client: Vec<SocketAddr>,
+    pub listen_plaintext: Vec<SocketAddr>,
     pub listen_unix: Vec<PathBuf>,
     pub listen_http: Vec<SocketAddr>,
     pub listen_admin: Option<SocketAddr>,
     pub listen_metrics: Vec<SocketAddr>,
+    pub listen_metrics_tls: Vec<SocketAddr>,
+    pub reuses_ports: bool,
+    /// How often a client is pinged, and how long it may take to answer.
+    pub pings: Option<(Duration, Duration)>,
+    pub tracing: Option<Tracing>,
     pub name: String,
     pub max_request_bytes: usize,
     pub max_concurrent_streams: u32,
@@ -45,10 +53,18 @@ impl Config {
     pub fn of(node: &NodeConfig, descriptors: u64) -> Self {
         Self {
             listen_client: node.listen_client.clone(),
+            listen_plaintext: node.listen_plaintext.clone(),
             listen_unix: node.listen_unix.clone(),
             listen_http: node.listen_http.clone(),
             listen_admin: node.listen_admin,
             listen_metrics: node.listen_metrics.clone(),
+            listen_metrics_tls: node.listen_metrics_tls.clone(),
+            reuses_ports: node.reuses_ports,
+            pings: (node.ping_interval_ms > 0).then_some((
+                Duration::from_millis(node.ping_interval_ms),
+                Duration::from_millis(node.ping_timeout_ms),
+            )),
+            tracing: node.tracing.clone(),
             name: node.name.clone(),
             max_request_bytes: node.max_request_bytes,
             max_concurrent_streams: node.max_concurrent_streams,
@@ -72,6 +88,7 @@ pub struct Context {
     /// TLS handshakes that may begin.
     pub(super) handshakes: Arc<Semaphore>,
     pub(super) reflection: Reflection,
+    pub(super) spans: Option<Spans>,
     pub(super) shutdown: CancellationToken,
 }
 
@@ -85,6 +102,7 @@ impl Context {
         let metrics = Arc::clone(service.metrics());
         Self {
             methods: Methods::new(&metrics.server, config.extensive_metrics),
+            spans: config.tracing.clone().map(Spans::new),
             config,
             metrics,
             tls,

@@ -191,7 +191,8 @@ pub(super) fn member(member: &Member) -> pb::Member {
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
         client_urls: member.client_urls.clone(),
-        is_learner: member.learner,
+        // It was added as a voter, and its promotion is our business.
+        is_learner: member.learner && !member.becomes_voter,
     }
 }
 

@@ -184,7 +184,7 @@ async fn maintenance(
         }
         Rpc::Hash => {
             let _: pb::HashRequest = decode(message)?;
-            let (revision, hashed) = call.hash_kv(Revision(0)).await?;
+            let (revision, hashed) = call.hash_kv(None).await?;
             encode(&pb::HashResponse {
                 header: header(revision),
                 hash: hashed.hash,
@@ -192,7 +192,7 @@ async fn maintenance(
         }
         Rpc::HashKv => {
             let request: pb::HashKvRequest = decode(message)?;
-            let (revision, hashed) = call.hash_kv(Revision(request.revision)).await?;
+            let (revision, hashed) = call.hash_kv(Some(Revision(request.revision))).await?;
             encode(&pb::HashKvResponse {
                 header: header(revision),
                 hash: hashed.hash,

@@ -5,20 +5,22 @@
 
 use super::connection::Connection;
 use super::frame::{Message, messages};
-use super::grpc;
 use super::methods::{Kind, Method};
 use super::receive::{Pieces, receive, split};
 use super::reply::{self, Payload};
+use super::streams::Answers;
+use super::{grpc, websocket};
 use crate::service::{Code, Status};
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt, TryStreamExt};
-use http::{HeaderMap, HeaderName, Response, StatusCode, request};
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
+use http::{HeaderMap, HeaderName, Response, StatusCode, header, request};
 use http_body_util::BodyExt;
 use prost::Message as _;
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use serde_json::{Value, json};
+use std::fmt::Display;
 use std::future::ready;
 
 /// A longer message is turned into JSON away from the threads that serve.
@@ -42,6 +44,10 @@ pub(super) async fn answer(
 ) -> Response<Payload> {
     let answer = match connection.context.methods.find_json(route) {
         None => Err(Status::new(Code::NotFound, "Not Found")),
+        Some(method) if method.kind != Kind::Unary && websocket::is_asked_for(head) => {
+            connection.upgrade.get_or_init(|| head.clone());
+            return websocket::accept(head);
+        }
         Some(_) if head.method != http::Method::POST => {
             Err(Status::new(Code::Unimplemented, "Method Not Allowed"))
         }
@@ -96,16 +102,46 @@ async fn streamed(
     head: &request::Parts,
     body: Pieces,
 ) -> Result<Payload, Status> {
+    let answers = lines(
+        connection,
+        method,
+        metadata(&head.headers),
+        body.into_data_stream(),
+    );
+    // The status waits for the first answer, as etcd's does.
+    let mut answers = answers.await?.fuse();
+    let answers = stream::iter(answers.try_next().await?.map(Ok)).chain(answers);
+    Ok(Payload::until_error(answers, error_line))
+}
+
+/// Makes the call for which a connection has become a WebSocket.
+pub(super) async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<()> {
+    let method = connection
+        .context
+        .methods
+        .find_json(route(head.uri.path())?)?;
+    let mut metadata = metadata(&head.headers);
+    metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
+    let call = |messages| {
+        let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
+        reply::until_error(lines.boxed(), error_line).map(|line| connection.count(line))
+    };
+    websocket::serve(head, call).await
+}
+
+/// Makes a call that is a stream, of JSON that comes in any pieces.
+async fn lines<E: Display + Send + 'static>(
+    connection: &Connection,
+    method: &Method,
+    metadata: HeaderMap,
+    pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
+) -> Result<Answers, Status> {
     let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
     let (input, output, mut scan) = (described.input(), described.output(), ObjectScan::default());
-    let objects = split(
-        body.into_data_stream(),
-        &connection.client.received,
-        move |so_far| {
-            let len = scan.first_len(so_far);
-            check_size(len.unwrap_or(so_far.len()), bytes_max).map(|()| len)
-        },
-    );
+    let objects = split(pieces, &connection.client.received, move |so_far| {
+        let len = scan.first_len(so_far);
+        check_size(len.unwrap_or(so_far.len()), bytes_max).map(|()| len)
+    });
     let objects = objects.try_filter(|json| ready(!json.trim_ascii().is_empty()));
     let mut requests = objects
         .map(move |json| from_json(input.clone(), &json?))
@@ -117,20 +153,17 @@ async fn streamed(
         requests.try_next().await?
     };
     let requests = stream::iter(first.map(Ok)).chain(requests).boxed();
-    let answers = connection
-        .open(method.rpc, metadata(&head.headers), requests)
-        .await?;
-    // The status waits for the first answer, as etcd's does.
-    let mut answers = answers.fuse();
-    let answers = stream::iter(answers.try_next().await?.map(Ok)).chain(answers);
+    let answers = connection.open(method.rpc, metadata, requests).await?;
     let lines = answers.map(move |frames| to_json(&output, &frames?, ["{\"result\":", "}\n"]));
     let lines = lines.map_ok(|all| {
         let each = all.split_inclusive(|byte| *byte == b'\n');
         stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>())
     });
-    Ok(Payload::until_error(lines.try_flatten(), |status| {
-        format!("{}\n", json!({"error": error(status)}))
-    }))
+    Ok(lines.try_flatten().boxed())
+}
+
+fn error_line(status: &Status) -> String {
+    format!("{}\n", json!({"error": error(status)}))
 }
 
 fn describe(method: &Method) -> Result<MethodDescriptor, Status> {

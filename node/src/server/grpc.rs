@@ -11,7 +11,7 @@ use super::frame::{
     while_open,
 };
 use super::methods::{Kind, Method, Rpc, unknown};
-use super::{dispatch, reflection};
+use super::{dispatch, reflection, spans};
 use crate::service::budget::SMALL_BYTES;
 use crate::service::{ApiVersion, Code, Status, Terms, errors};
 use bytes::Bytes;
@@ -48,8 +48,20 @@ pub(super) async fn serve(
     method.counters.started.inc();
     let _timer = method.counters.handling.as_ref().map(|it| it.start_timer());
     let handled = Handled(method, Code::Cancelled);
+    let spans = context.spans.as_ref();
+    let mut span = spans.and_then(|it| it.begin(path, &head.headers, context.service.unix_ms()));
     let ended = match method.kind {
-        Kind::Unary => unary(connection, method, head.headers, body, &mut respond).await,
+        Kind::Unary => {
+            unary(
+                connection,
+                method,
+                head.headers,
+                body,
+                &mut respond,
+                &mut span,
+            )
+            .await
+        }
         _ if method.rpc == Rpc::Reflection => {
             let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
             return handled.with(code);
@@ -72,6 +84,9 @@ pub(super) async fn serve(
         refuse(&mut respond, &status);
         status.code
     });
+    if let Some((spans, span)) = spans.zip(span) {
+        spans.end(span, code);
+    }
     handled.with(code);
 }
 
@@ -132,9 +147,13 @@ async fn unary(
     headers: HeaderMap,
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
+    span: &mut Option<spans::Open>,
 ) -> Result<Code, Status> {
     let metrics = &connection.context.metrics.server;
     let message = read_message(connection, &headers, body).await?;
+    if let Some(span) = span {
+        span.describe(method.rpc, &message.bytes);
+    }
     metrics
         .client_received_bytes
         .inc_by(message.bytes.len() as u64);
@@ -174,6 +193,24 @@ async fn streamed(
         received.inc();
         bytes.inc_by(message.len() as u64);
     });
+    let failures = |direction| {
+        let api = match method.rpc {
+            Rpc::Watch => "watch",
+            Rpc::LeaseKeepAlive => "lease-keepalive",
+            _ => return None,
+        };
+        Some(metrics.stream_failures.with_label_values(&[direction, api]))
+    };
+    let unreceived = failures("receive");
+    let requests = requests.inspect_err(move |status| {
+        // A client that leaves has not failed.
+        if let Some(unreceived) = unreceived
+            .as_ref()
+            .filter(|_| status.code != Code::Cancelled)
+        {
+            unreceived.inc();
+        }
+    });
     let mut answers = connection
         .open(method.rpc, headers, requests.boxed())
         .await?;
@@ -196,6 +233,7 @@ async fn streamed(
             .await
             .is_err()
         {
+            failures("send").inspect(|it| it.inc());
             return Ok(Code::Cancelled);
         }
     };

@@ -4,11 +4,11 @@
 //! A client port speaks gRPC (etcd's services, health, reflection) and plain HTTP; an admin port
 //! speaks `quorate.admin.v1`. Connections are spread over threads, each with a runtime of its own,
 //! and stay on theirs: a request crosses threads only on its way to the member and back. A monitor
-//! port, where one is asked for, serves health and metrics without TLS.
+//! port, where one is asked for, serves health and metrics.
 //!
-//! Reading order: `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`, `frame`,
-//! `dispatch`, `streams`, `convert`, `txn_wire`, `watch_wire`, `health`, `origin`, `gateway`,
-//! `http_routes`, `probes`, `info`, `monitor_port`, `admin`.
+//! Reading order: `listeners`, `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`,
+//! `frame`, `dispatch`, `streams`, `convert`, `txn_wire`, `watch_wire`, `health`, `origin`,
+//! `gateway`, `websocket`, `http_routes`, `probes`, `info`, `spans`, `monitor_port`, `admin`.
 //! Must not know: what a request means; that is for `service`.
 //! Caveat: connections are handed out in turn, so a thread with few but busy ones may be the
 //! slowest; spreading streams instead would cost a hand-over per request.
@@ -27,6 +27,7 @@ mod grpc;
 mod health;
 mod http_routes;
 mod info;
+mod listeners;
 mod methods;
 mod monitor_port;
 mod openapi;
@@ -41,22 +42,26 @@ mod reply;
 mod seats;
 mod secure;
 mod socket;
+mod spans;
 mod sse;
 mod streams;
 #[cfg(test)]
 mod tests;
 mod txn_wire;
 mod watch_wire;
+mod websocket;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
 use crate::tls::{self, Port};
 pub use admin::admin_server;
 use connection::{Connection, Open, Surface};
 pub use context::{Config, Context};
+pub use listeners::ServeError;
+use listeners::{ClientPort, Listeners};
 use seats::{Seat, Seats};
 use secure::Accepted;
-use socket::{ClientSocket, SocketFile};
-use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use socket::ClientSocket;
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::net as unix;
@@ -70,9 +75,6 @@ use tokio::time::Instant;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-/// Connections the kernel holds for us before we take them.
-const BACKLOG: i32 = 4096;
 
 /// Accepted connections that wait for their thread.
 const HANDOVER_MAX: usize = 256;
@@ -91,21 +93,6 @@ const TAKES_NOTHING_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How often the log says that connections are refused.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
-
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    #[error(
-        "cannot listen on {address} for {purpose}: {source}. Choose a free address, or stop what \
-         holds it"
-    )]
-    Listen {
-        address: String,
-        purpose: &'static str,
-        source: io::Error,
-    },
-    #[error("cannot start a server thread: {0}")]
-    Thread(io::Error),
-}
 
 pub struct Running {
     /// Where clients are served; a port 0 has become the real one.
@@ -134,33 +121,26 @@ pub fn serve(
     tls: tls::Ports,
     shutdown: &CancellationToken,
 ) -> Result<Running, ServeError> {
-    let clients = listen_all(&config.listen_client, "clients")?;
-    let admin = listen_all(config.listen_admin.as_slice(), "the admin service")?.pop();
-    let monitors = listen_all(&config.listen_metrics, "metrics")?;
-    let (client_addrs, metrics_addrs) = (addresses(&clients)?, addresses(&monitors)?);
-    let admin_addr = admin
-        .as_ref()
-        .map(std::net::TcpListener::local_addr)
-        .transpose();
-    let admin_addr = admin_addr.map_err(ServeError::Thread)?;
-
-    let clients = client_ports(&config, clients)?;
+    let listeners = Listeners::open(&config)?;
+    let mut running = Running {
+        client_addrs: listeners.client_addrs.clone(),
+        admin_addr: listeners.admin.as_ref().map(|(_, address)| *address),
+        metrics_addrs: listeners.monitors.iter().map(|(it, _)| it.1).collect(),
+        stopped: Vec::new(),
+    };
     let threads = config.threads.max(1);
     let seats = Seats::new(config.connections_max, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
     let mut workers = Vec::with_capacity(threads);
-    let mut stopped = Vec::with_capacity(threads);
-    let mut first = Some((clients, admin, monitors));
+    let mut first = Some(listeners);
     // The first thread is made last, because it hands connections to all.
     for number in (0..threads).rev() {
         let runtime = runtime().map_err(ServeError::Thread)?;
         let (hand_over, connections) = mpsc::channel(HANDOVER_MAX);
         workers.push(hand_over);
         let listeners = if number == 0 { first.take() } else { None };
-        let acceptor = listeners.map(|(clients, admin, monitors)| Acceptor {
-            clients,
-            admin,
-            monitors,
+        let acceptor = listeners.map(|listeners| Acceptor {
+            listeners,
             workers: std::mem::take(&mut workers),
             seats: Arc::clone(&seats),
         });
@@ -171,7 +151,7 @@ pub fn serve(
             shutdown: shutdown.clone(),
         };
         let (ended, ending) = oneshot::channel();
-        stopped.push(ending);
+        running.stopped.push(ending);
         thread::Builder::new()
             .name(format!("server-{number}"))
             .spawn(move || {
@@ -182,37 +162,7 @@ pub fn serve(
             })
             .map_err(ServeError::Thread)?;
     }
-    Ok(Running {
-        client_addrs,
-        admin_addr,
-        metrics_addrs,
-        stopped,
-    })
-}
-
-/// All ports of clients, of which `main` are open already.
-fn client_ports(
-    config: &Config,
-    main: Vec<std::net::TcpListener>,
-) -> Result<Vec<ClientPort>, ServeError> {
-    let http = listen_all(&config.listen_http, "clients of plain HTTP")?;
-    let surface = if http.is_empty() {
-        Surface::All
-    } else {
-        Surface::Grpc
-    };
-    let mut ports = Vec::new();
-    ports.extend(main.into_iter().map(|it| (Either::Left(it), surface)));
-    ports.extend(http.into_iter().map(|it| (Either::Left(it), Surface::Http)));
-    for path in &config.listen_unix {
-        let unix = SocketFile::listen(path).map_err(|source| ServeError::Listen {
-            address: path.display().to_string(),
-            purpose: "clients",
-            source,
-        })?;
-        ports.push((Either::Right(unix), surface));
-    }
-    Ok(ports)
+    Ok(running)
 }
 
 fn runtime() -> io::Result<Runtime> {
@@ -222,58 +172,12 @@ fn runtime() -> io::Result<Runtime> {
         .build()
 }
 
-fn addresses(listeners: &[std::net::TcpListener]) -> Result<Vec<SocketAddr>, ServeError> {
-    let addresses = listeners.iter().map(std::net::TcpListener::local_addr);
-    addresses
-        .collect::<Result<_, _>>()
-        .map_err(ServeError::Thread)
-}
-
-fn listen_all(
-    addresses: &[SocketAddr],
-    purpose: &'static str,
-) -> Result<Vec<std::net::TcpListener>, ServeError> {
-    let listen = |&address: &SocketAddr| {
-        listen(address).map_err(|source| ServeError::Listen {
-            address: address.to_string(),
-            purpose,
-            source,
-        })
-    };
-    addresses.iter().map(listen).collect()
-}
-
-/// One listener per address and not one per thread: with a port shared by several listeners the
-/// kernel spreads connections by hash, which leaves threads idle when there are few, and a second
-/// process on the port would go unnoticed.
-fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    Ok(socket.into())
-}
-
 struct Acceptor {
-    clients: Vec<ClientPort>,
-    admin: Option<std::net::TcpListener>,
-    monitors: Vec<std::net::TcpListener>,
+    listeners: Listeners,
     workers: Vec<mpsc::Sender<Arrival>>,
     seats: Arc<Seats>,
 }
 
-type ClientPort = (
-    Either<std::net::TcpListener, (unix::UnixListener, SocketFile)>,
-    Surface,
-);
 /// Of no runtime yet, so that any thread can take it.
 type Unregistered = Either<std::net::TcpStream, unix::UnixStream>;
 type Arrival = (Unregistered, Guest);
@@ -282,6 +186,7 @@ type Arrival = (Unregistered, Guest);
 struct Guest {
     seat: Seat,
     surface: Surface,
+    needs_tls: bool,
 }
 
 struct Worker {
@@ -304,16 +209,26 @@ impl Worker {
         if let Some(acceptor) = self.acceptor.take() {
             let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
             tasks.spawn(async move { context.settings.watch(&stop).await });
-            for listener in acceptor.clients {
+            let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
+            tasks.spawn(async move {
+                stop.run_until_cancelled(spans::export(context.spans.as_ref()))
+                    .await
+            });
+            for listener in acceptor.listeners.clients {
                 let (context, seats) = (Arc::clone(&self.context), Arc::clone(&acceptor.seats));
                 let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());
                 tasks.spawn(accept(context, listener, seats, workers, stop));
             }
-            for listener in acceptor.monitors {
-                let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
-                tasks.spawn(monitor_port::serve(context, listener, tasks.clone(), stop));
+            for ((listener, _), has_tls) in acceptor.listeners.monitors {
+                let context = Arc::clone(&self.context);
+                tasks.spawn(monitor_port::serve(
+                    context,
+                    listener,
+                    has_tls,
+                    tasks.clone(),
+                ));
             }
-            if let Some(listener) = acceptor.admin {
+            if let Some((listener, _)) = acceptor.listeners.admin {
                 tasks.spawn(admin_port::serve(
                     Arc::clone(&self.context),
                     listener,
@@ -352,11 +267,16 @@ impl Worker {
 
 async fn accept(
     context: Arc<Context>,
-    (listener, surface): ClientPort,
+    port: ClientPort,
     seats: Arc<Seats>,
     workers: Vec<mpsc::Sender<Arrival>>,
     shutdown: CancellationToken,
 ) {
+    let ClientPort {
+        listener,
+        surface,
+        needs_tls,
+    } = port;
     let (listener, _file) = match listener {
         Either::Left(tcp) => (TcpListener::from_std(tcp).map(Either::Left), None),
         Either::Right((unix, file)) => {
@@ -399,7 +319,14 @@ async fn accept(
         let Some(worker) = turns.next() else { return };
         // Waiting here leaves further connections with the kernel.
         if worker
-            .send((stream, Guest { seat, surface }))
+            .send((
+                stream,
+                Guest {
+                    seat,
+                    surface,
+                    needs_tls,
+                },
+            ))
             .await
             .is_err()
         {
@@ -432,14 +359,16 @@ async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, gue
 
 async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSocket, guest: Guest) {
     let plaintext = context.settings.client_plaintext();
-    let allowed = || *plaintext.borrow();
+    let allowed = || !guest.needs_tls || *plaintext.borrow();
     let stream = tokio::select! {
         stream = secure::handshake(&port, &context.handshakes, stream, allowed) => stream,
         () = guest.seat.closing().cancelled() => None,
     };
     match stream {
-        Some(stream @ Either::Right(_)) => serve_client(context, stream, guest).await,
-        Some(stream @ Either::Left(_)) => serve_plaintext(context, stream, guest, plaintext).await,
+        Some(stream @ Either::Left(_)) if guest.needs_tls => {
+            serve_plaintext(context, stream, guest, plaintext).await;
+        }
+        Some(stream) => serve_client(context, stream, guest).await,
         None => {}
     }
 }

@@ -1,22 +1,20 @@
-//! The monitor port: health and metrics in the clear, for whoever has no certificate, and nothing
-//! else.
+//! The monitor port: health and metrics, and nothing else.
 //!
 //! A kubelet cannot show a certificate, and one that expired must not make a member look dead. So
-//! this port has no TLS, and in exchange no way to a key: what it serves is named here.
+//! this port needs no TLS, and in exchange has no way to a key: what it serves is named here.
 //! Must not know: gRPC, keys.
 
 use super::connection::{Connection, Surface, http1_with};
 use super::context::Context;
 use super::http_routes;
 use super::reply::{Payload, Problem};
-use crate::kv::{Caller, Identity};
+use super::secure::{self, Accepted};
 use http::{Response, request};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use std::sync::Arc;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Connections served at once. Who comes later waits with the kernel.
@@ -25,8 +23,8 @@ const CONNECTIONS_MAX: usize = 64;
 pub(super) async fn serve(
     context: Arc<Context>,
     listener: std::net::TcpListener,
+    has_tls: bool,
     tasks: TaskTracker,
-    shutdown: CancellationToken,
 ) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
@@ -40,21 +38,13 @@ pub(super) async fn serve(
         };
         let accepted = tokio::select! {
             accepted = accepted => accepted,
-            () = shutdown.cancelled() => return,
+            () = context.shutdown.cancelled() => return,
         };
         match accepted {
-            Some((permit, Ok((stream, address)))) => {
-                let (context, stop) = (Arc::clone(&context), shutdown.clone());
+            Some((permit, Ok((stream, _)))) => {
+                let context = Arc::clone(&context);
                 tasks.spawn(async move {
-                    let caller = Caller {
-                        identity: Identity::Anonymous,
-                        address: Some(address.ip()),
-                    };
-                    let connection = &Connection::new(context, caller, false, Surface::Http);
-                    let answer = |head: request::Parts, body| async move {
-                        answer(connection, &head, body).await
-                    };
-                    http1_with(stream, stop, answer).await;
+                    serve_one(context, stream, has_tls).await;
                     drop(permit);
                 });
             }
@@ -65,6 +55,18 @@ pub(super) async fn serve(
             None => return,
         }
     }
+}
+
+async fn serve_one(context: Arc<Context>, stream: TcpStream, has_tls: bool) {
+    let stream = match context.tls.client.as_ref().filter(|_| has_tls) {
+        Some(port) => secure::handshake(port, &context.handshakes, stream, || false).await,
+        None => Some(Accepted::Left(stream)),
+    };
+    let Some(stream) = stream else { return };
+    let (stop, caller) = (context.shutdown.clone(), secure::caller(&stream));
+    let connection = &Connection::new(context, caller, has_tls, Surface::Http);
+    let answer = |head: request::Parts, body| async move { answer(connection, &head, body).await };
+    http1_with(stream, stop, answer).await;
 }
 
 async fn answer(

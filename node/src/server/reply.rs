@@ -25,14 +25,20 @@ impl Payload {
         pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
         shown: fn(&Status) -> String,
     ) -> Self {
-        let all = stream::unfold(Some(pieces.boxed()), move |mut rest| async move {
-            Some(match rest.as_mut()?.next().await? {
-                Ok(piece) => (piece, rest),
-                Err(status) => (shown(&status).into(), None),
-            })
-        });
-        Self::Endless(all.boxed())
+        Self::Endless(until_error(pieces.boxed(), shown).boxed())
     }
+}
+
+pub(super) fn until_error(
+    pieces: BoxStream<'_, Result<Bytes, Status>>,
+    shown: fn(&Status) -> String,
+) -> impl Stream<Item = Bytes> {
+    stream::unfold(Some(pieces), move |mut rest| async move {
+        Some(match rest.as_mut()?.next().await? {
+            Ok(piece) => (piece, rest),
+            Err(status) => (shown(&status).into(), None),
+        })
+    })
 }
 
 /// Something went wrong; the three texts are what the client gets.

@@ -5,7 +5,7 @@ use super::errors::{self, Status};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
 use super::watchers::hub::Hub;
-use crate::config::{NodeConfig, Tokens};
+use crate::config::{Comparing, NodeConfig, Tokens};
 use crate::env::locks::Mutex;
 use crate::env::threads::offload;
 use crate::env::{Clock, Rng, within};
@@ -19,7 +19,7 @@ use prometheus::IntCounter;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -52,6 +52,8 @@ pub struct Config {
     pub token_ttl_ms: u64,
     pub watch_progress_ms: u64,
     pub quota_alarm: bool,
+    pub slow_request_ms: u64,
+    pub comparison: Comparing,
     /// With these keys, tokens are signed instead of being remembered.
     pub jwt: Option<Arc<Jwt>>,
     pub takes_passwords: bool,
@@ -72,6 +74,8 @@ impl Config {
             token_ttl_ms: node.token_ttl_ms,
             watch_progress_ms: node.watch_progress_ms,
             quota_alarm: node.quota_alarm,
+            slow_request_ms: node.slow_request_ms,
+            comparison: node.comparison,
             jwt: None,
             takes_passwords: node.tokens != Tokens::Off,
         }
@@ -95,6 +99,10 @@ pub struct Service {
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) timers: Timers,
+    /// It has caught up since its start, or has waited long enough for that.
+    pub(super) is_awake: AtomicBool,
+    /// Held by each stream of keep-alives.
+    pub(super) renewers: Arc<()>,
     /// What the smallest write would have added that was refused for want of room, and would be
     /// again; `u64::MAX` for none.
     pub(super) refused_bytes: AtomicU64,
@@ -119,6 +127,8 @@ impl Service {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             compared: Mutex::default(),
             hub: Mutex::default(),
+            is_awake: AtomicBool::new(false),
+            renewers: Arc::default(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),

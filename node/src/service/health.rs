@@ -9,6 +9,7 @@ use crate::member::{Phase, RequestError, Role};
 use std::time::Duration;
 
 const READY_INTERVAL: Duration = Duration::from_millis(25);
+const REMOVED_INTERVAL: Duration = Duration::from_millis(250);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +80,16 @@ impl Service {
                 .iter()
                 .any(|it| it.id == own.member_id && it.has_started());
             if self.is_serving() && own.leader != 0 && is_published {
-                return;
+                return self.wake_up().await;
             }
             self.clock.timer(READY_INTERVAL).await;
+        }
+    }
+
+    /// Waits until this member has been removed, and has let go of its state.
+    pub async fn removed(&self) {
+        while self.member().phase != Phase::Removed || self.handle.reader().is_some() {
+            self.clock.timer(REMOVED_INTERVAL).await;
         }
     }
 

@@ -8,13 +8,14 @@ use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::maintenance::Shortage;
 use super::permissions::Asked;
+use super::timers::Timed;
+use crate::env::within;
 use crate::kv::{
     Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
     RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
     quota, validate,
 };
-use crate::member::MemberStatus;
-use crate::metrics::RequestTimer;
+use crate::member::{MemberStatus, RequestError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,6 +26,9 @@ const SHORT: Weight = Weight {
     keys: 512,
     bytes: 256 << 10,
 };
+
+/// Election timeouts that the first serializable reads wait for a leader.
+const WAKING_ELECTIONS: u64 = 3;
 
 /// How often a physical compaction is looked at until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
@@ -41,7 +45,7 @@ impl Call<'_> {
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = range(self.client, request, make).await;
-        service.time(&service.timers.range, started_ns, answer.is_ok());
+        self.client.time(Timed::Range, started_ns, &answer);
         answer
     }
 
@@ -50,7 +54,7 @@ impl Call<'_> {
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = write_put(self.client, put).await;
-        service.time(&service.timers.put, started_ns, answer.is_ok());
+        self.client.time(Timed::Put, started_ns, &answer);
         answer
     }
 
@@ -62,7 +66,7 @@ impl Call<'_> {
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         let answer = write_delete(self.client, delete).await;
-        service.time(&service.timers.delete_range, started_ns, answer.is_ok());
+        self.client.time(Timed::DeleteRange, started_ns, &answer);
         answer
     }
 
@@ -72,15 +76,12 @@ impl Call<'_> {
         let service = &self.client.service;
         let started_ns = service.clock.monotonic_ns();
         count_ops(service, &txn);
-        let (timer, answer) = if txn.is_read_only() {
-            (
-                &service.timers.readonly_txn,
-                read_txn(self.client, txn).await,
-            )
+        let (kind, answer) = if txn.is_read_only() {
+            (Timed::ReadonlyTxn, read_txn(self.client, txn).await)
         } else {
-            (&service.timers.txn, write_txn(self.client, txn).await)
+            (Timed::Txn, write_txn(self.client, txn).await)
         };
-        service.time(timer, started_ns, answer.is_ok());
+        self.client.time(kind, started_ns, &answer);
         answer
     }
 
@@ -92,7 +93,7 @@ impl Call<'_> {
         let Compact { revision, physical } = compact;
         let started_ns = service.clock.monotonic_ns();
         let answer = propose(self.client, Op::Compact(compact)).await;
-        service.time(&service.timers.compaction, started_ns, answer.is_ok());
+        self.client.time(Timed::Compaction, started_ns, &answer);
         answer?;
         let mut reader = service.reader()?;
         while physical && !reader.is_compacted_physically(revision) {
@@ -113,9 +114,7 @@ async fn range<T: Send + 'static>(
     let service = &client.service;
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
-    if !request.serializable {
-        service.handle.read_barrier().await?;
-    }
+    service.before_read(request.serializable).await?;
     let reader = client.reader(Asked::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
@@ -129,7 +128,7 @@ async fn range<T: Send + 'static>(
 
 async fn write_put(client: &Client, put: Put) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
-    service.metrics.server.put_ops.inc();
+    count_put(service, &put);
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     let _room = if put.prev_kv {
@@ -178,9 +177,7 @@ async fn write_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), S
 async fn read_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
-    if !txn.is_serializable() {
-        service.handle.read_barrier().await?;
-    }
+    service.before_read(txn.is_serializable()).await?;
     let reader = client.reader(Asked::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     let mut room = room(client, &reader, &txn).await?;
@@ -263,6 +260,25 @@ pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Respon
 }
 
 impl Service {
+    async fn before_read(&self, is_serializable: bool) -> Result<(), Status> {
+        if !is_serializable {
+            self.handle.read_barrier().await?;
+        } else if !self.is_awake.load(Ordering::Relaxed) {
+            Box::pin(self.wake_up()).await;
+        }
+        Ok(())
+    }
+
+    /// After a crash the state is behind what this member has served, until a leader says how much
+    /// of its log is committed. Without a quorum, that state is better than none.
+    pub(super) async fn wake_up(&self) {
+        let patience = Duration::from_millis(WAKING_ELECTIONS * self.config.election_ms);
+        let caught_up = within(&*self.clock, patience, self.handle.read_barrier()).await;
+        if matches!(caught_up, None | Some(Ok(()) | Err(RequestError::NoLeader))) {
+            self.is_awake.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Refuses what would take the history to its quota, or what adds to a disk that is nearly
     /// full.
     pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
@@ -320,16 +336,14 @@ impl Service {
             quota_bytes,
         })
     }
+}
 
-    fn time(&self, timer: &RequestTimer, started_ns: u64, success: bool) {
-        let taken = Duration::from_nanos(self.clock.monotonic_ns() - started_ns);
-        let timer = if success {
-            &timer.success
-        } else {
-            &timer.failure
-        };
-        timer.observe(taken.as_secs_f64());
-    }
+fn count_put(service: &Service, put: &Put) {
+    let metrics = &service.metrics.server;
+    metrics.put_ops.inc();
+    metrics
+        .put_bytes
+        .add((put.key.len() + put.value.len()) as i64);
 }
 
 fn count_ops(service: &Service, txn: &Txn) {
@@ -340,7 +354,7 @@ fn count_ops(service: &Service, txn: &Txn) {
     for op in txn.success.iter().chain(&txn.failure) {
         match op {
             TxnOp::Range(_) => metrics.range_ops.inc(),
-            TxnOp::Put(_) => metrics.put_ops.inc(),
+            TxnOp::Put(put) => count_put(service, put),
             TxnOp::DeleteRange(_) => metrics.delete_ops.inc(),
             TxnOp::Txn(_) | TxnOp::Empty => {}
         }

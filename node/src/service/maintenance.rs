@@ -151,21 +151,27 @@ impl Call<'_> {
 
     /// Answers at once: space is reclaimed in the background, all the time.
     pub async fn defragment(self) -> Result<(), Status> {
-        self.enter(Asked::Maintenance).await.map(|_| ())
+        let _room = self.enter(Asked::Maintenance).await?;
+        let metrics = &self.client.service.metrics.server;
+        metrics.defrag_duration.observe(0.0);
+        Ok(())
     }
 
-    /// Hashes the stored versions up to a revision, for members to be compared. Returns the store's
-    /// revision with it.
-    pub async fn hash_kv(self, revision: Revision) -> Result<(Revision, HashKv), Status> {
+    /// Hashes the stored versions (up to a revision), for members to be compared. Returns the
+    /// store's revision with it.
+    pub async fn hash_kv(self, revision: Option<Revision>) -> Result<(Revision, HashKv), Status> {
         let _room = self.enter(Asked::Maintenance).await?;
         let service = Arc::clone(&self.client.service);
         let reader = service.reader()?;
         // It visits every key.
         let hash = move || {
             let started_ns = service.clock.monotonic_ns();
-            let hashed = reader.hash_kv(revision)?;
-            let seconds = (service.clock.monotonic_ns() - started_ns) as f64 / 1e9;
-            service.metrics.server.hash_duration.observe(seconds);
+            let (hashed, of) = (
+                reader.hash_kv(revision.unwrap_or(Revision(0)))?,
+                &service.metrics.server,
+            );
+            let timer = revision.map_or(&of.hash_duration, |_| &of.hash_rev_duration);
+            timer.observe(service.clock.seconds_since(started_ns));
             Ok((reader.revision(), hashed))
         };
         self.client.away(hash).await

@@ -9,6 +9,18 @@ impl Service {
         picture(self, &self.standing());
         volume(self);
         let of = &self.metrics.server;
+        let comparison = self.config.comparison;
+        for (name, stage, is_on) in [
+            ("InitialCorruptCheck", "ALPHA", comparison.at_start),
+            ("CompactHashCheck", "ALPHA", comparison.every_ms.is_some()),
+            ("LeaseCheckpoint", "ALPHA", true),
+            ("LeaseCheckpointPersist", "ALPHA", true),
+            ("StopGRPCServiceOnDefrag", "ALPHA", false),
+        ] {
+            of.features
+                .with_label_values(&[name, stage])
+                .set(is_on.into());
+        }
         of.alarms.reset();
         for alarm in self.alarms() {
             of.alarms
@@ -92,6 +104,7 @@ fn picture(service: &Service, standing: &Standing) {
         .with_label_values(&["learner"])
         .set(signed(learners));
     if member.member_id != 0 {
+        service.metrics.network.know(&hex(member.member_id));
         metrics
             .server_id
             .with_label_values(&[&hex(member.member_id)])

@@ -7,7 +7,7 @@ use super::overload::Admitted;
 use crate::kv::{
     Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
 };
-use crate::member::{Phase, Role};
+use crate::member::Phase;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -179,7 +179,7 @@ impl<'a> Call<'a> {
         if !is_serving && served_by != ServedBy::Nodes {
             return Err(service.phase_error(&member).into());
         }
-        if member.role == Role::Learner && served_by == ServedBy::Voters {
+        if member.is_standby && served_by == ServedBy::Voters {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER);
         }
         match self.terms.api_version {

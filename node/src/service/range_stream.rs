@@ -2,13 +2,18 @@
 
 use super::call::Call;
 use super::errors::{Code, Status};
-use crate::kv::{Interval, RangeRequest, RangeResult, Revision, SortOrder, SortTarget, validate};
+use crate::kv::{
+    Interval, KeyValue, RangeRequest, RangeResult, Revision, SortOrder, SortTarget, validate,
+};
+use std::cmp::Ordering;
 
 const FIRST_PAGE_KEYS: i64 = 10;
 
 /// What is left of a range.
 pub struct Pages {
     rest: RangeRequest,
+    /// As in etcd, it orders each page, and the pages follow the keys.
+    sort_target: SortTarget,
     page_keys: i64,
     page_bytes: usize,
     /// The store's revision and the count of all keys, from the first page.
@@ -32,12 +37,13 @@ impl Pages {
         if request.has_revision_bounds() {
             return unserved("revision filters");
         }
-        request.sort_target = SortTarget::Key;
+        let sort_target = std::mem::replace(&mut request.sort_target, SortTarget::Key);
         if request.limit <= 0 {
             request.limit = i64::MAX;
         }
         Ok(Self {
             rest: request,
+            sort_target,
             page_keys: FIRST_PAGE_KEYS,
             page_bytes,
             first: None,
@@ -51,6 +57,19 @@ impl Pages {
 
     /// The next page. Only the last one has revision, `more` and `count`.
     pub async fn next(&mut self, call: Call<'_>) -> Result<RangeResult, Status> {
+        let mut page = self.next_by_key(call).await?;
+        let order = |a: &KeyValue, b: &KeyValue| match self.sort_target {
+            SortTarget::Key | SortTarget::Unknown => Ordering::Equal,
+            SortTarget::Version => a.version.cmp(&b.version),
+            SortTarget::Create => a.create_revision.cmp(&b.create_revision),
+            SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
+            SortTarget::Value => a.value.cmp(&b.value),
+        };
+        page.kvs.sort_by(order);
+        Ok(page)
+    }
+
+    async fn next_by_key(&mut self, call: Call<'_>) -> Result<RangeResult, Status> {
         let rest = &mut self.rest;
         let request = RangeRequest {
             limit: self.page_keys.min(rest.limit),

@@ -1,4 +1,5 @@
 //! etcd's `Maintenance.Snapshot`: the state of this member as a file, at the pace of its client.
+//! While the cluster is written it rests most of the time: a backup can wait, and a write cannot.
 
 use super::call::{Call, Client};
 use super::errors::{self, Status};
@@ -14,9 +15,17 @@ use tokio::sync::OwnedSemaphorePermit;
 const DURABLE_INTERVAL: Duration = Duration::from_millis(10);
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Beside writes, the rest after a piece is so many times as long as making and sending it took.
+const REST_FACTOR: u32 = 3;
+/// A slow client is no burden, and is not made much slower.
+const REST_MAX: Duration = Duration::from_millis(50);
+
 /// A snapshot under way. It keeps its segments on the disk until it is dropped.
 pub struct Download {
     archive: Archive,
+    began_ns: u64,
+    /// When the last piece was begun, and how far the log was committed then.
+    last: Option<(u64, u64)>,
     _turn: OwnedSemaphorePermit,
 }
 
@@ -40,10 +49,13 @@ impl Call<'_> {
         within(&*service.clock, DURABLE_TIMEOUT, durable)
             .await
             .ok_or(errors::TIMEOUT)?;
+        let began_ns = service.clock.monotonic_ns();
         self.client
             .away(move || {
                 Ok(Download {
                     archive: backup.take()?,
+                    began_ns,
+                    last: None,
                     _turn,
                 })
             })
@@ -54,11 +66,24 @@ impl Call<'_> {
 impl Download {
     /// The next piece of the file, and the rest.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
+        let (service, clock) = (&client.service, &client.service.clock);
+        let commit = service.member().commit;
+        if let Some((last_ns, _)) = self.last.filter(|(_, before)| *before < commit) {
+            let took = Duration::from_nanos(clock.monotonic_ns() - last_ns);
+            clock.timer((took * REST_FACTOR).min(REST_MAX)).await;
+        }
+        self.last = Some((clock.monotonic_ns(), commit));
+        let began_ns = self.began_ns;
         let read = move || {
             let piece = self.archive.next_piece().map_err(kv::Error::from)?;
             Ok(piece.map(|piece| (piece, self)))
         };
-        client.away(read).await
+        let next = client.away(read).await?;
+        if next.is_none() {
+            let took_s = clock.seconds_since(began_ns);
+            service.metrics.server.snapshot_duration.observe(took_s);
+        }
+        Ok(next)
     }
 
     /// Bytes still to come, without the digest that ends the file.

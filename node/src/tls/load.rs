@@ -2,12 +2,14 @@
 //!
 //! Assumes that settings were checked for sense. Must not know: when and why files are read again.
 
-use super::settings::{Callers, PortName, PortTls, Version};
+use super::settings::{Callers, Own, PortName, PortTls, Version};
 use super::verify::{CalleeVerifier, CallerVerifier};
 use crate::env::Clock;
+use quorate_api::tls::client::any_certificate;
 use quorate_api::tls::{Certificate, FileError, bundle_hash, certificate, files, provider, reason};
 use rustls::client::Resumption;
 use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -75,6 +77,7 @@ impl TimeProvider for DoorTime {
 
 struct Trust {
     roots: Arc<RootCertStore>,
+    certificates: Vec<CertificateDer<'static>>,
     hash: String,
     revoked: Vec<CertificateRevocationListDer<'static>>,
 }
@@ -86,16 +89,29 @@ pub(super) fn load(
 ) -> Result<Loaded, LoadError> {
     let crypto = Arc::new(crypto(settings));
     let time = Arc::new(DoorTime(Arc::clone(clock)));
-    let pair = read_pair(&crypto, &settings.cert_file, &settings.key_file)?;
-    let leaf_der = leaf(&pair, &settings.cert_file)?;
-    let leaf = parse(&leaf_der, &settings.cert_file)?;
+    let mut doubts = Vec::new();
+    let (pair, source) = match &settings.own {
+        Own::Files { cert, key } => (read_pair(&crypto, cert, key)?, cert.as_path()),
+        Own::SelfSigned { years } => {
+            tracing::warn!(
+                port = port.label(),
+                "nobody can verify a self-signed certificate: whoever sits in between can read and \
+                 change everything. Give this port a certificate of an authority"
+            );
+            (
+                self_signed(&crypto, *years, &**clock)?,
+                Path::new("self-signed"),
+            )
+        }
+    };
+    let leaf_der = leaf(&pair, source)?;
+    let leaf = parse(&leaf_der, source)?;
     let trust = settings
         .trusted_ca_file
         .as_deref()
         .map(|ca| trust(ca, settings));
     let trust = trust.transpose()?;
-    let mut doubts = Vec::new();
-    doubt_validity(&leaf, &settings.cert_file, &**clock, &mut doubts);
+    doubt_validity(&leaf, source, &**clock, &mut doubts);
 
     let verifier = caller_verifier(port, settings, trust.as_ref(), &crypto)?;
     if let (PortName::Peer, Some(verifier)) = (port, &verifier) {
@@ -103,17 +119,18 @@ pub(super) fn load(
         if let Err(error) = verifier.verify_client_cert(&leaf_der, &pair.cert[1..], time.now()) {
             doubts.push(format!(
                 "{}: the other members will refuse this member: {}",
-                settings.cert_file.display(),
+                source.display(),
                 reason::explain(&error).text
             ));
         }
     }
-    let client = match (port, &trust) {
-        (PortName::Peer, Some(trust)) => Some(Arc::new(client_config(
-            settings, trust, &crypto, &time, &pair,
-        )?)),
-        (PortName::Peer | PortName::Client | PortName::Admin, _) => None,
+    let callees = match (port, &trust, &settings.own) {
+        (PortName::Peer, Some(trust), _) => Some(callee_verifier(settings, trust, &crypto)?),
+        (PortName::Peer, None, Own::SelfSigned { .. }) => Some(any_certificate()),
+        (PortName::Peer | PortName::Client | PortName::Admin, ..) => None,
     };
+    let client = callees.map(|callees| client_config(settings, callees, &crypto, &time, &pair));
+    let client = client.transpose()?.map(Arc::new);
     let server = server_config(port, settings, verifier, &crypto, &time, pair)?;
     Ok(Loaded {
         server: Arc::new(server),
@@ -162,6 +179,28 @@ fn read_pair(
     files::pair(crypto, (&certificate_name, chain), (&key_name, private))
 }
 
+fn self_signed(
+    crypto: &CryptoProvider,
+    years: u64,
+    clock: &dyn Clock,
+) -> Result<CertifiedKey, LoadError> {
+    let made = || {
+        let mut params = rcgen::CertificateParams::new(["localhost".to_owned()])?;
+        let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(clock.unix_ms());
+        params.not_before = now - Duration::from_hours(1);
+        params.not_after = now + Duration::from_hours(years.min(100) * 365 * 24);
+        let key = rcgen::KeyPair::generate()?;
+        Ok((params.self_signed(&key)?, key))
+    };
+    let (leaf, key) =
+        made().map_err(|error: rcgen::Error| LoadError::Settings(error.to_string()))?;
+    Ok(CertifiedKey::from_der(
+        vec![leaf.into()],
+        key.into(),
+        crypto,
+    )?)
+}
+
 fn leaf(pair: &CertifiedKey, path: &Path) -> Result<CertificateDer<'static>, FileError> {
     let first = pair.cert.first().cloned();
     first.ok_or_else(|| FileError::BadCertificate {
@@ -188,6 +227,7 @@ fn trust(ca: &Path, settings: &PortTls) -> Result<Trust, FileError> {
     Ok(Trust {
         roots: Arc::new(roots),
         hash: bundle_hash(&certificates),
+        certificates,
         revoked,
     })
 }
@@ -239,6 +279,7 @@ fn caller_verifier(
         .map_err(|error| LoadError::Settings(error.to_string()))?;
     Ok(Some(Arc::new(CallerVerifier {
         genuine,
+        trusted: trust.certificates.clone(),
         allowed: settings.allowed.clone(),
         // Members dial with the certificate that they answer with, unless they were given two.
         must_serve: port == PortName::Peer && settings.dial_with.is_none(),
@@ -277,13 +318,11 @@ fn server_config(
     Ok(config)
 }
 
-fn client_config(
+fn callee_verifier(
     settings: &PortTls,
     trust: &Trust,
     crypto: &Arc<CryptoProvider>,
-    time: &Arc<DoorTime>,
-    pair: &CertifiedKey,
-) -> Result<ClientConfig, LoadError> {
+) -> Result<Arc<dyn ServerCertVerifier>, LoadError> {
     let roots = Arc::clone(&trust.roots);
     let genuine = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(crypto))
         .with_crls(trust.revoked.iter().cloned())
@@ -291,10 +330,19 @@ fn client_config(
         .only_check_end_entity_revocation()
         .build()
         .map_err(|error| LoadError::Settings(error.to_string()))?;
-    let verifier = Arc::new(CalleeVerifier {
+    Ok(Arc::new(CalleeVerifier {
         genuine,
         allowed: settings.allowed.clone(),
-    });
+    }))
+}
+
+fn client_config(
+    settings: &PortTls,
+    verifier: Arc<dyn ServerCertVerifier>,
+    crypto: &Arc<CryptoProvider>,
+    time: &Arc<DoorTime>,
+    pair: &CertifiedKey,
+) -> Result<ClientConfig, LoadError> {
     let pair = match &settings.dial_with {
         None => pair.clone(),
         Some((certificate, key)) => read_pair(crypto, certificate, key)?,

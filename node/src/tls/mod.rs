@@ -18,7 +18,7 @@ mod verify;
 
 pub use port::{Port, Side};
 pub use settings::{
-    Allowed, Callers, CipherSuite, PortName, PortTls, Settings, Version, cipher_suite,
+    Allowed, Callers, CipherSuite, Own, PortName, PortTls, Settings, Version, cipher_suite,
 };
 
 use crate::env::Clock;

@@ -6,7 +6,7 @@
 
 use super::TlsError;
 use super::load::{LoadError, Loaded, load};
-use super::settings::{Allowed, PortName, PortTls};
+use super::settings::{Allowed, Own, PortName, PortTls};
 use crate::env::Clock;
 use crate::env::locks::Mutex;
 use crate::file_stamp::FileStamp;
@@ -255,9 +255,13 @@ impl Port {
 
 fn stamps(settings: &PortTls) -> Vec<Option<FileStamp>> {
     let dial = settings.dial_with.as_ref();
+    let (cert, key) = match &settings.own {
+        Own::Files { cert, key } => (Some(cert), Some(key)),
+        Own::SelfSigned { .. } => (None, None),
+    };
     let files = [
-        Some(&settings.cert_file),
-        Some(&settings.key_file),
+        cert,
+        key,
         settings.trusted_ca_file.as_ref(),
         settings.crl_file.as_ref(),
         dial.map(|(certificate, _)| certificate),

@@ -34,13 +34,28 @@ pub struct Settings {
     pub admin: Option<PortTls>,
 }
 
+/// Where the certificate of a port comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Own {
+    /// PEM files, which are read again when they change.
+    Files {
+        /// The chain, leaf first.
+        cert: PathBuf,
+        /// The private key.
+        key: PathBuf,
+    },
+    /// It is made at the start, and nobody can verify it. Such members believe any peer.
+    SelfSigned {
+        /// How long it lasts.
+        years: u64,
+    },
+}
+
 /// TLS of one port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PortTls {
-    /// Our certificate chain, leaf first.
-    pub cert_file: PathBuf,
-    /// Its private key.
-    pub key_file: PathBuf,
+    /// Our certificate.
+    pub own: Own,
     /// Who may have signed the certificates of the other side.
     pub trusted_ca_file: Option<PathBuf>,
     /// Certificates that are no longer good.
@@ -62,9 +77,13 @@ pub struct PortTls {
 impl PortTls {
     /// A port with this certificate, of which callers are not asked for theirs.
     pub fn new(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
+        let (cert, key) = (cert_file.into(), key_file.into());
+        Self::showing(Own::Files { cert, key })
+    }
+
+    pub(crate) fn showing(own: Own) -> Self {
         Self {
-            cert_file: cert_file.into(),
-            key_file: key_file.into(),
+            own,
             trusted_ca_file: None,
             crl_file: None,
             callers: Callers::NotAsked,
@@ -100,7 +119,7 @@ pub enum Callers {
 pub enum Allowed {
     /// Whoever has one.
     Anyone,
-    /// Those whose subject has this common name.
+    /// Those whose subject has this common name, or one of these with commas between them.
     CommonName(String),
     /// Those issued for one of these names or addresses.
     Names(Vec<String>),

@@ -133,7 +133,7 @@ fn a_genuine_certificate_must_also_be_one_of_those_allowed() {
         let refused = (Some(Reason::NotAllowed), Some(Reason::RefusedByOther));
         assert_eq!(meet(&strict, &guest), refused);
         assert_eq!(meet(&guest, &strict), (refused.1, refused.0));
-        strict.allowed = Allowed::CommonName("member".to_owned());
+        strict.allowed = Allowed::CommonName("other,member".to_owned());
         assert_eq!(meet(&strict, &member), (None, None));
         strict.allowed = Allowed::Names(vec!["localhost".to_owned()]);
         assert_eq!(meet(&strict, &member), (None, None));
@@ -251,26 +251,27 @@ fn files_that_cannot_be_used_are_named_at_the_start() {
     let dir = TempDir::new().unwrap();
     let ca = TestCa::new("ca");
     let good = peer(dir.path(), "good", &ca.leaf("good", LOCAL), &ca.pem);
-    let other = peer(dir.path(), "other", &ca.leaf("other", LOCAL), &ca.pem);
-    let absent = dir.path().join("absent.pem");
+    peer(dir.path(), "other", &ca.leaf("other", LOCAL), &ca.pem);
+    let file = |name| dir.path().join(name);
+    let own = |cert, key| PortTls::new(file(cert), file(key)).own;
     for (settings, text) in [
         (
             PortTls {
-                cert_file: absent.clone(),
+                own: own("absent.pem", "good.key"),
                 ..good.clone()
             },
             "absent.pem",
         ),
         (
             PortTls {
-                key_file: other.key_file.clone(),
+                own: own("good.crt", "other.key"),
                 ..good.clone()
             },
             "other.key does not belong to the certificate in",
         ),
         (
             PortTls {
-                trusted_ca_file: Some(good.key_file.clone()),
+                trusted_ca_file: Some(file("good.key")),
                 ..good.clone()
             },
             "good.key holds no certificate",
@@ -339,4 +340,30 @@ fn an_expired_certificate_never_replaces_a_valid_one() {
     assert_ne!(valid, late);
     put_leaf(dir.path(), "a", &expired);
     assert_eq!(port.report(), valid);
+}
+
+#[test]
+fn a_caller_may_show_a_trusted_authority_itself_while_that_is_valid() {
+    let (dir, ca) = (TempDir::new().unwrap(), TestCa::new("ca"));
+    for (last_year, is_trusted, is_let_in) in [
+        (2100, true, true),
+        (2001, true, false),
+        (2100, false, false),
+    ] {
+        let (mut params, key) = (
+            rcgen::CertificateParams::default(),
+            rcgen::KeyPair::generate().unwrap(),
+        );
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        let (cert, key) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let trusted = format!("{}{}", ca.pem, if is_trusted { &cert } else { "" });
+        let mut member = peer(dir.path(), "member", &ca.leaf("member", LOCAL), &trusted);
+        member.dial_with = Some(put_leaf(dir.path(), "own", &TestLeaf { cert, key }));
+        assert_eq!(
+            meet(&member, &member).0.is_none(),
+            is_let_in,
+            "{last_year} {is_trusted}"
+        );
+    }
 }

@@ -19,15 +19,21 @@ fn refuse(why: String) -> Error {
     Error::InvalidCertificate(CertificateError::Other(other))
 }
 
+/// The type of this error is private to the library behind rustls.
+fn is_authority(error: &Error) -> bool {
+    error.to_string().contains("CaUsedAsEndEntity")
+}
+
 impl Allowed {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
         if matches!(self, Self::Anyone) {
             return Ok(());
         }
         let shown = Certificate::parse(certificate).map_err(refuse)?;
+        let is_named = |name: &str| !name.is_empty() && shown.common_name.as_deref() == Some(name);
         match self {
             Self::Anyone => Ok(()),
-            Self::CommonName(wanted) if shown.common_name.as_deref() == Some(wanted) => Ok(()),
+            Self::CommonName(wanted) if wanted.split(',').any(is_named) => Ok(()),
             Self::CommonName(wanted) => Err(refuse(format!(
                 "its certificate is genuine, but has the common name {:?}, and only {wanted:?} is \
                  allowed",
@@ -75,6 +81,9 @@ macro_rules! signatures_are_for_rustls {
 #[derive(Debug)]
 pub(super) struct CallerVerifier {
     pub(super) genuine: Arc<dyn ClientCertVerifier>,
+    /// Who shows one of the trusted certificates itself needs no chain. `openssl req -x509` makes
+    /// such a one, and calls it an authority.
+    pub(super) trusted: Vec<CertificateDer<'static>>,
     pub(super) allowed: Allowed,
     /// Only certificates that are good for a server, too, are accepted: where one authority signs
     /// for everybody, this keeps its clients out.
@@ -102,7 +111,16 @@ impl ClientCertVerifier for CallerVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let verified = self
             .genuine
-            .verify_client_cert(end_entity, intermediates, now)?;
+            .verify_client_cert(end_entity, intermediates, now);
+        let verified = match verified {
+            Err(error) if is_authority(&error) && self.trusted.contains(end_entity) => {
+                let shown = Certificate::parse(end_entity).map_err(refuse)?;
+                let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+                let is_valid = (shown.not_before_s..=shown.not_after_s).contains(&now_s);
+                is_valid.then(ClientCertVerified::assertion).ok_or(error)?
+            }
+            other => other?,
+        };
         if self.must_serve
             && !Certificate::parse(end_entity)
                 .map_err(refuse)?

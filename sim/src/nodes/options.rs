@@ -58,6 +58,8 @@ pub struct Options {
     pub starvation: bool,
     /// Whether leaders are asked which members may stop.
     pub stop_questions: bool,
+    /// Members compare their states, and would raise an alarm that stops all writes.
+    pub compares: bool,
     /// Clients that watch.
     pub watchers: u64,
     /// Clients that hold leases.
@@ -165,6 +167,7 @@ impl Mixture for Options {
             blackouts_ms: maybe(tape, 150, &[30_000]),
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
+            compares: false,
             watchers: 0,
             holders: 0,
             traps: false,
@@ -204,6 +207,7 @@ impl Mixture for Options {
         if seed >= FIRST_WATCHED_SEED {
             options.watchers = maybe(tape, 700, &[1, 3]);
             options.holders = maybe(tape, 600, &[1, 4]);
+            options.compares = tape.chance(500);
         }
         options
     }

@@ -11,6 +11,19 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub struct RealNetwork;
 
+impl RealNetwork {
+    /// Listens beside other processes that do the same.
+    pub fn listen_shared(at: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        let domain = socket2::Domain::for_address(at);
+        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
+        socket.set_reuse_address(true)?;
+        socket.set_reuse_port(true)?;
+        socket.bind(&at.into())?;
+        socket.listen(128)?;
+        Ok(Box::new(TcpListener::from(socket)))
+    }
+}
+
 impl Network for RealNetwork {
     fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(TcpListener::bind(at)?))

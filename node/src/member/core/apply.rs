@@ -42,6 +42,7 @@ impl Core {
                 // The simulator compares these between members.
                 let (index, digest) = (entry.id.index.0, self.store.digest());
                 tracing::trace!(target: "applied", index, digest);
+                self.comparison.note(entry.id.index, digest);
                 answer
             };
             if let Some((_, applied)) = &answer {
@@ -179,6 +180,7 @@ impl Core {
     /// Another state has taken the place of the one that ended with `before`, and is served. What
     /// it contains is applied, however it came there.
     pub fn state_replaced(&mut self, before: EntryId) {
+        self.comparison.reset();
         let last = self.applied();
         if last.index > before.index {
             self.to_apply.skip_to(last.index);

@@ -10,8 +10,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub enum LocalState {
     Unsent,
-    Sent { leader: MemberId, term: Term },
+    Sent {
+        leader: MemberId,
+        term: Term,
+    },
     InForce(LogIndex),
+    /// The leader of this term was asked to remove itself, and has stepped down: the log will tell
+    /// whether that is why.
+    Outlived {
+        id: u64,
+        term: Term,
+    },
 }
 
 pub struct LocalCall {

@@ -103,6 +103,23 @@ impl Core {
         );
     }
 
+    pub(super) fn propose_batch(&mut self) {
+        let waiting = self.forwarded.len() + self.proposals.unsent_len();
+        if !self
+            .batching
+            .is_due(waiting, self.raft.commit(), self.now_ms)
+        {
+            mark!("proposal: waits for the batch before it", waiting > 0);
+            return;
+        }
+        let before = self.raft.last();
+        self.propose_forwarded();
+        self.propose_unsent();
+        if self.raft.last() != before {
+            self.batching.proposed(self.raft.last().index, self.now_ms);
+        }
+    }
+
     pub(super) fn propose_unsent(&mut self) {
         while self.proposals.has_unsent() {
             let batch = self.proposals.unsent(PROPOSE_BYTES_MAX, Some(self.unix_ms));

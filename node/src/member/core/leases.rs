@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// Leases and keys that end with one entry, unless one lease has more keys. One entry is under way
 /// at a time, so that clients' writes get between them.
-const CHECKPOINT_WORK_MAX: usize = 4096;
+const CHECKPOINT_WORK_MAX: usize = 512;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
 #[derive(Default)]

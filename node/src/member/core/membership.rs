@@ -293,18 +293,18 @@ impl Core {
     }
 
     fn answer_in_force(&mut self) {
-        let applied = self.applied().index;
-        let done = |local: &LocalCall| matches!(local.state, LocalState::InForce(index) if index <= applied);
-        let done: Vec<u64> = self
-            .calls
-            .local
-            .iter()
-            .filter(|(_, local)| done(local))
-            .map(|(call, _)| *call)
-            .collect();
-        for call in done {
-            let view = self.view();
-            self.end_call(call, Ok(view));
+        let (applied, reader) = (self.applied(), self.store().reader());
+        let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
+            LocalState::InForce(index) if index <= applied.index => Some((*call, true)),
+            LocalState::Outlived { id, term } => {
+                let is_removed = reader.members().removed.contains(&id);
+                (is_removed || applied.term > term).then_some((*call, is_removed))
+            }
+            LocalState::Unsent | LocalState::Sent { .. } | LocalState::InForce(_) => None,
+        };
+        for (call, is_done) in Vec::from_iter(self.calls.local.iter().filter_map(outcome)) {
+            let view = is_done.then(|| self.view());
+            self.end_call(call, view.ok_or(RequestError::LeaderChanged.into()));
         }
     }
 
@@ -347,6 +347,10 @@ impl Core {
             }
             if expected(&local.request.change).is_some() {
                 local.state = LocalState::Unsent;
+            } else if matches!(local.request.change, MemberChange::Remove { id, .. } if id == asked.0)
+            {
+                let (id, term) = (asked.0, then);
+                local.state = LocalState::Outlived { id, term };
             } else {
                 unknown.push(call);
             }

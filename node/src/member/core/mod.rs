@@ -9,9 +9,11 @@
 
 mod apply;
 mod backlog;
+mod batching;
 mod belief;
 mod calls;
 mod changes;
+mod comparison;
 mod duties;
 pub mod effects;
 mod forward;
@@ -30,9 +32,12 @@ pub mod snapshots;
 mod verdict;
 mod views;
 
+use crate::config::Comparing;
 use crate::kv::{self, Member};
 use crate::member::core::backlog::{Backlog, Retained};
+use crate::member::core::batching::Batching;
 use crate::member::core::calls::Calls;
+use crate::member::core::comparison::Comparison;
 use crate::member::core::effects::{Counts, Effects};
 use crate::member::core::input::Input;
 use crate::member::core::leases::Leases;
@@ -72,11 +77,13 @@ pub struct CoreConfig {
     pub client_urls: Vec<String>,
     pub election_ms: u64,
     pub tick_ms: u64,
+    pub slow_apply_ms: u64,
     /// Applied entries kept in memory for followers that lag, and their bytes.
     pub catchup_entries: usize,
     pub catchup_bytes_max: usize,
     pub max_learners: usize,
     pub strict_reconfig_check: bool,
+    pub comparison: Comparing,
 }
 
 #[derive(Debug, Default)]
@@ -116,12 +123,14 @@ pub struct Core {
     durable_persist: PersistId,
     proposals: Proposals,
     forwarded: Forwarded,
+    batching: Batching,
     /// The leader of this term takes nothing from us: it hands over, or has stepped down and we
     /// have not heard of its successor. It is asked again after a tick, not as fast as it refuses.
     refused_in: Option<Term>,
     reads: Reads,
     calls: Calls,
     leases: Leases,
+    comparison: Comparison,
     retained: Retained,
     applied_term: Term,
     trimmed: LogIndex,
@@ -138,6 +147,8 @@ pub struct Core {
     leader_since_ms: u64,
     /// This member's removal has been applied, or most of the others say so.
     removed: bool,
+    /// It has been a voter in this start.
+    has_voted: bool,
     /// What peers that were dialled say against this member.
     refusals: BTreeMap<u64, Said>,
     verdict: Verdict,
@@ -167,6 +178,7 @@ impl Core {
         let first = ids::first_counter(config.incarnation);
         let reads = Reads::new(first);
         let mut core = Self {
+            comparison: Comparison::new(config.comparison.is_on()),
             config,
             raft,
             store,
@@ -182,6 +194,7 @@ impl Core {
             durable_persist: PersistId(0),
             proposals: Proposals::default(),
             forwarded: Forwarded::default(),
+            batching: Batching::default(),
             refused_in: None,
             reads,
             calls: Calls::new(first),
@@ -200,6 +213,7 @@ impl Core {
             leaderless_since_ms: Some(0),
             leader_since_ms: 0,
             removed: false,
+            has_voted: false,
             refusals: BTreeMap::new(),
             verdict: Verdict::TakePart,
             disbelieved: None,
@@ -210,6 +224,7 @@ impl Core {
             repair: None,
             healing: None,
         };
+        core.has_voted = core.votes();
         core.repair = core.raft.is_repairing().then(Repairing::default);
         let status = core.raft.status();
         core.retained = Retained::since(status.first, status.applied);
@@ -371,6 +386,8 @@ impl Core {
                 self.send(from, PeerMessage::LeasesReply { call, answers });
             }
             PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
+            PeerMessage::Compare { index, digest } => self.comparison.ask(from, index, digest),
+            PeerMessage::Compared { is_equal } => self.compared(from, is_equal),
             PeerMessage::HistoryWanted { at_least } => self.history_wanted(from, at_least),
         }
     }
@@ -441,6 +458,11 @@ impl Core {
     pub fn tick(&mut self) {
         if !self.exchanging {
             self.raft.tick(&mut self.out);
+            let is_idle = self.raft.role() == RoleKind::Follower && !self.is_repairing();
+            // It has nobody to wait for.
+            if is_idle && self.votes() && self.is_only_voter() {
+                self.raft.campaign(&mut self.out);
+            }
         }
         self.refused_in = None;
         self.weigh_refusals();
@@ -464,6 +486,7 @@ impl Core {
         self.promote_late_voter();
         self.propose_own();
         self.tick_leases();
+        self.tick_comparison();
         self.maybe_release();
         let commit = self.raft.durable_commit();
         if commit.index > self.noted_commit {
@@ -495,9 +518,9 @@ impl Core {
     /// waiting reads become one round.
     pub fn end_intake(&mut self) {
         if self.leads() {
-            self.propose_forwarded();
-            self.propose_unsent();
+            self.propose_batch();
         } else {
+            self.batching = Batching::default();
             self.refuse_forwarded();
             self.forward_unsent();
         }

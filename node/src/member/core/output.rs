@@ -111,6 +111,7 @@ impl Core {
             }
             Notice::MembershipChanged { index, rolled_back } => {
                 tracing::info!(%index, rolled_back, "membership in force");
+                self.has_voted |= self.votes();
                 self.effects.peers_changed = true;
             }
             Notice::LogCut { from } => tracing::info!(%from, "conflicting end of the log cut"),

@@ -49,6 +49,10 @@ impl Proposals {
         self.all.contains_key(&counter)
     }
 
+    pub fn unsent_len(&self) -> usize {
+        self.unsent.len()
+    }
+
     pub fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
@@ -213,6 +217,10 @@ pub struct Forwarded {
 impl Forwarded {
     pub fn has_room(&self) -> bool {
         self.waiting.len() < PROPOSALS_MAX && self.bytes < FORWARDED_BYTES_MAX
+    }
+
+    pub fn len(&self) -> usize {
+        self.waiting.len()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -57,11 +57,16 @@ impl Core {
             .collect()
     }
 
+    pub(super) fn votes(&self) -> bool {
+        let (membership, us) = (self.raft.membership(), self.raft.id());
+        membership.voters.contains(&us) || membership.outgoing.contains(&us)
+    }
+
     pub fn status(&self) -> MemberStatus {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
-        let learner = !self.raft.membership().voters.contains(&self.raft.id())
-            && !self.raft.membership().outgoing.contains(&self.raft.id());
+        let learner = !self.votes();
+        let becomes_voter = |me: &Member| me.id == self.id() && me.becomes_voter;
         MemberStatus {
             phase: if self.removed {
                 Phase::Removed
@@ -88,6 +93,7 @@ impl Core {
                 RoleKind::Follower if learner => Role::Learner,
                 RoleKind::Follower => Role::Follower,
             },
+            is_standby: learner && !self.has_voted && !self.members.iter().any(becomes_voter),
             commit: status.commit.0,
             applied: self.applied().index.0,
             durable: status.durable.0,

@@ -8,9 +8,6 @@ use crate::member::driver::{Driver, Ended};
 use crate::metrics::ApplyOp;
 use std::time::Duration;
 
-/// A round of applying that takes longer counts as slow, as in etcd.
-const SLOW_APPLY_NS: u64 = 100_000_000;
-
 impl Driver {
     /// Applies what is committed, and times each command; returns whether more waits.
     pub fn apply(&mut self) -> Result<bool, Ended> {
@@ -33,7 +30,9 @@ impl Driver {
         let applied = self.core.apply(&mut on_applied);
         let more = applied.map_err(|fatal| self.cannot_apply(&fatal))?;
         self.shared.applied.notify_one();
-        if self.shared.clock.monotonic_ns() - began_ns > SLOW_APPLY_NS {
+        let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
+        if took_ms > self.core.config().slow_apply_ms {
+            tracing::warn!(took_ms, "applying took long; see --warning-apply-duration");
             self.metrics.replica.slow_apply.inc();
         }
         Ok(more)

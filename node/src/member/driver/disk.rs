@@ -260,7 +260,10 @@ impl Owner {
                 DiskJob::Persist(mut persist) => batch.append(&mut persist),
                 DiskJob::SaveBase(meta, done) => {
                     self.flush(&mut batch)?;
+                    let began_ns = self.clock.monotonic_ns();
                     self.with_room(|wal| wal.save_base(&meta))?;
+                    let took_s = self.clock.seconds_since(began_ns);
+                    self.metrics.storage.snapshot_base_seconds.observe(took_s);
                     done.send(());
                 }
                 DiskJob::Repaired(done) => {

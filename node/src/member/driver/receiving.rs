@@ -13,6 +13,7 @@ use crate::member::driver::shared::Shared;
 use crate::member::reply::Reply;
 use crate::storage::revision_log::{AppliedMark, Error, SnapshotId, SnapshotReceiver};
 use crate::transport::{BEAT, Beat, IncomingSnapshot, SnapshotOffer, SnapshotTurn, TransferError};
+use prometheus::Histogram;
 use quorate_raft::{LogIndex, SnapshotMeta};
 use std::sync::Arc;
 
@@ -27,6 +28,9 @@ pub struct Receiving {
     offer: SnapshotOffer,
     turn: SnapshotTurn,
     receiver: SnapshotReceiver,
+    began_ns: u64,
+    /// Is told how long it took until all was here and verified.
+    pub save_seconds: Option<Histogram>,
 }
 
 impl Receiving {
@@ -43,6 +47,8 @@ impl Receiving {
             .map_err(TransferError::snapshot)?;
         check_position(&offer.meta, receiver.meta(), &receiver.mark())?;
         Ok(Self {
+            began_ns: shared.clock.monotonic_ns(),
+            save_seconds: None,
             shared,
             from,
             offer,
@@ -88,7 +94,10 @@ impl IncomingSnapshot for Receiving {
             offer,
             turn,
             receiver,
+            began_ns,
+            save_seconds,
         } = *self;
+        save_seconds.inspect(|it| it.observe(shared.clock.seconds_since(began_ns)));
         let SnapshotOffer { term, meta, .. } = offer;
         let snapshot = ReceivedSnapshot {
             from,

@@ -12,6 +12,7 @@ use crate::member::driver::inbox::INBOX_MAX;
 use crate::member::driver::receiving::Receiving;
 use crate::member::driver::room::Room;
 use crate::member::driver::shared::Shared;
+use crate::member::driver::timed::TimedDisk;
 use crate::metrics::{Metrics, PeerMetrics};
 use crate::peer::{ForwardRefusal, HelloRefusal, PeerLife, PeerMessage, PeerStart};
 use crate::storage::{PeerDecision, PeerRefusal, PeersSeen};
@@ -268,8 +269,15 @@ impl Sink for PeerSink {
         turn: SnapshotTurn,
         beat: Beat<'_>,
     ) -> Result<Box<dyn IncomingSnapshot>, TransferError> {
-        let (shared, disk) = (Arc::clone(&self.shared), Arc::clone(&self.disk));
-        let receiving = Receiving::begin(shared, disk, from, offer, turn, beat)?;
+        let (shared, storage) = (Arc::clone(&self.shared), &self.metrics.storage);
+        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&shared.clock));
+        let disk = Arc::new(TimedDisk::new(
+            disk,
+            clock,
+            storage.snapshot_sync_seconds.clone(),
+        ));
+        let mut receiving = Receiving::begin(shared, disk, from, offer, turn, beat)?;
+        receiving.save_seconds = Some(storage.snapshot_save_seconds.clone());
         Ok(Box::new(receiving))
     }
 

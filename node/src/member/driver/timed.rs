@@ -7,7 +7,6 @@ use crate::env::{Clock, Disk, File, OpenMode, Space};
 use prometheus::Histogram;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A disk that observes how long each sync of a file takes.
 pub struct TimedDisk {
@@ -40,9 +39,8 @@ impl Watch {
     fn time(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let began_ns = self.clock.monotonic_ns();
         let result = sync();
-        let took_ns = self.clock.monotonic_ns().saturating_sub(began_ns);
-        let took = Duration::from_nanos(took_ns);
-        self.sync_seconds.observe(took.as_secs_f64());
+        self.sync_seconds
+            .observe(self.clock.seconds_since(began_ns));
         result
     }
 }

@@ -58,6 +58,7 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
         term: 0,
         leader: 0,
         role: Role::Follower,
+        is_standby: false,
         commit: 0,
         applied: 0,
         durable: 0,

@@ -114,10 +114,12 @@ impl Lifecycle {
             client_urls: self.config.advertise_client_urls.clone(),
             election_ms: self.config.election_ms,
             tick_ms: (self.config.heartbeat_ms / TICKS_PER_HEARTBEAT).max(1),
+            slow_apply_ms: self.config.slow_apply_ms,
             catchup_entries: usize::try_from(entries).unwrap_or(usize::MAX / 2),
             catchup_bytes_max: usize::try_from(catchup_bytes).unwrap_or(usize::MAX),
             max_learners: self.config.max_learners,
             strict_reconfig_check: self.config.strict_reconfig_check,
+            comparison: self.config.comparison,
         }
     }
 

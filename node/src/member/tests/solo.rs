@@ -146,6 +146,7 @@ fn status(joined: bool) -> MemberStatus {
         term: 3,
         leader: id,
         role: if joined { Role::Leader } else { Role::Follower },
+        is_standby: false,
         commit: 10,
         applied: 10,
         durable: 10,

@@ -289,7 +289,9 @@ async fn a_small_txn_that_looks_at_all_keys_over_and_over_is_refused() {
 #[tokio::test]
 async fn a_learner_serves_status_and_serializable_reads_only() {
     let served = Served::joined();
-    served.solo.change(|status| status.role = Role::Learner);
+    served
+        .solo
+        .change(|status| (status.role, status.is_standby) = (Role::Learner, true));
     let channel = channel(served.address()).await;
     let (mut kv, mut maintenance) = (
         client::kv(channel.clone()),

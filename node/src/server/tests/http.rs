@@ -114,7 +114,9 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
 async fn a_learner_refuses_by_plain_http_what_it_refuses_by_grpc() {
     let served = Served::joined();
     send(&served, "PUT", "/key/a", r#"{"value":"1"}"#).await;
-    served.solo.change(|status| status.role = Role::Learner);
+    served
+        .solo
+        .change(|status| (status.role, status.is_standby) = (Role::Learner, true));
     let put = send(&served, "PUT", "/key/a", r#"{"value":"2"}"#).await;
     let get_linearizable = get(&served, "/key/a").await;
     for refused in [put, get_linearizable] {
@@ -567,7 +569,9 @@ async fn probes_name_their_checks_and_honour_verbose_and_exclude() {
     let expected = "[+]data_corruption ok\n[+]serializable_read ok\n[+]non_learner ok\nok\n";
     assert_eq!(verbose.body, expected);
     assert_eq!(get(&served, "/livez/serializable_read").await.body, "ok\n");
-    served.solo.change(|status| status.role = Role::Learner);
+    served
+        .solo
+        .change(|status| (status.role, status.is_standby) = (Role::Learner, true));
     let learner = get(&served, "/readyz").await;
     assert_eq!(learner.status, 503);
     assert!(

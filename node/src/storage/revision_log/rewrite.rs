@@ -11,7 +11,7 @@ use super::recover::{self, Batch};
 use super::scan::Opened;
 use super::seal;
 use super::segment::{self, HEADER_BYTES};
-use super::shared::{Row, Shared};
+use super::shared::{Row, RowName, Shared};
 use crate::env::{File, OpenMode};
 use crate::storage::error::Error;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(super) struct Run {
     /// Where each kept record stood, in the order of the new segment.
     kept: Vec<Kept>,
     /// How many records of which rows were left out.
-    dropped: BTreeMap<(MetaKind, Box<[u8]>), u32>,
+    dropped: BTreeMap<RowName, u32>,
     mark: Option<AppliedMark>,
 }
 
@@ -153,7 +153,7 @@ impl Run {
         key: &[u8],
         at: Location,
     ) -> Option<bool> {
-        let id = (kind, Box::<[u8]>::from(key));
+        let id = RowName::new(kind, key);
         let row = *shared
             .rows
             .lock()
@@ -275,7 +275,7 @@ impl Run {
 fn move_row(shared: &Shared, kind: MetaKind, key: &[u8], from: Location, to: Location) -> bool {
     let mut rows = shared.rows.lock();
     let row = rows
-        .get_mut(&(kind, Box::from(key)))
+        .get_mut(&RowName::new(kind, key))
         .filter(|row| row.newest == from);
     row.map(|row| row.newest = to).is_some()
 }

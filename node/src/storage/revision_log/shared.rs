@@ -95,7 +95,21 @@ pub(super) struct Row {
     pub copies: u32,
 }
 
-pub(super) type Rows = BTreeMap<(MetaKind, Box<[u8]>), Row>;
+pub(super) type Rows = BTreeMap<RowName, Row>;
+
+/// Kind, the first bytes of the key as a number, and the rest. Most rows are those of leases: these
+/// are compared without following a pointer, and IDs that were granted together are neighbours.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RowName(MetaKind, Option<u64>, Box<[u8]>);
+
+impl RowName {
+    pub fn new(kind: MetaKind, key: &[u8]) -> Self {
+        match key.split_first_chunk() {
+            Some((first, rest)) => Self(kind, Some(u64::from_le_bytes(*first)), rest.into()),
+            None => Self(kind, None, key.into()),
+        }
+    }
+}
 
 /// Notes that a record of a row was found or appended. Answers where the one before stands: nobody
 /// needs that any more.
@@ -106,17 +120,20 @@ pub(super) fn note_row(
     newest: Location,
     gone: bool,
 ) -> Option<Location> {
-    let before = rows.get(&(kind, key.into())).copied();
-    let copies = before.map_or(0, |row| row.copies) + 1;
-    rows.insert(
-        (kind, key.into()),
+    let first = Row {
+        newest,
+        gone,
+        copies: 0,
+    };
+    let row = rows.entry(RowName::new(kind, key)).or_insert(first);
+    let before = std::mem::replace(
+        row,
         Row {
-            newest,
-            gone,
-            copies,
+            copies: row.copies + 1,
+            ..first
         },
     );
-    before.map(|row| row.newest)
+    (before.copies > 0).then_some(before.newest)
 }
 
 impl Shared {

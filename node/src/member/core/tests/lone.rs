@@ -217,9 +217,11 @@ pub fn core_config(new: &genesis::NewMember) -> CoreConfig {
         client_urls: Vec::new(),
         election_ms: 1000,
         tick_ms: 100,
+        slow_apply_ms: 100,
         catchup_entries: 100,
         catchup_bytes_max: 1 << 20,
         max_learners: 1,
         strict_reconfig_check: true,
+        comparison: crate::config::Comparing::default(),
     }
 }

@@ -1,6 +1,7 @@
 //! The core alone, without threads, log or network.
 
 mod belief;
+mod comparison;
 mod history;
 mod limits;
 pub mod lone;

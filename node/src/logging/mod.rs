@@ -3,7 +3,10 @@
 //!
 //! Installs a process-wide subscriber once, whose level may change; must not know what is logged.
 
+mod file;
+
 use crate::flags::{LogConfig, LogOutput};
+use file::LogFile;
 use std::fmt;
 use std::io;
 use std::sync::{Mutex, OnceLock};
@@ -13,7 +16,7 @@ use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::fmt::FmtContext;
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
-use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
 use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::registry::{LookupSpan, Registry};
 use tracing_subscriber::reload;
@@ -27,15 +30,17 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// The log file cannot be opened, or a subscriber is installed already.
 pub fn init(config: &LogConfig) -> io::Result<()> {
     let (filter, handle) = reload::Layer::new(filter(config.level));
-    let writer = match &config.output {
-        LogOutput::Stderr => BoxMakeWriter::new(io::stderr),
-        LogOutput::Stdout => BoxMakeWriter::new(io::stdout),
-        LogOutput::File(path) => {
-            let mut options = std::fs::OpenOptions::new();
-            let file = options.create(true).append(true).open(path)?;
-            BoxMakeWriter::new(Mutex::new(file))
-        }
-    };
+    let mut writer = BoxMakeWriter::new(io::sink);
+    for output in &config.outputs {
+        writer = match output {
+            LogOutput::Stderr => BoxMakeWriter::new(writer.and(io::stderr)),
+            LogOutput::Stdout => BoxMakeWriter::new(writer.and(io::stdout)),
+            LogOutput::File(path) => {
+                let file = LogFile::open(path, config.rotation)?;
+                BoxMakeWriter::new(writer.and(Mutex::new(file)))
+            }
+        };
+    }
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(false)
         .with_writer(writer);

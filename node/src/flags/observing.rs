@@ -1,0 +1,105 @@
+//! The flags of logs, metrics and traces.
+
+use super::compaction::duration_ms;
+use super::error::UsageError;
+use super::read::Raw;
+use super::{CalledAs, LogConfig, LogOutput, Rotation, hot, urls};
+use crate::config::{NodeConfig, Tracing};
+use std::path::PathBuf;
+
+pub(super) fn configure(raw: &Raw, config: &mut NodeConfig) -> Result<(), UsageError> {
+    config.extensive_metrics = match raw.text("metrics") {
+        "basic" => false,
+        "extensive" => true,
+        other => {
+            return Err(UsageError::invalid(format!(
+                "--metrics \"{other}\" is neither basic nor extensive"
+            )));
+        }
+    };
+    let flag = "listen-metrics-urls";
+    if !raw.text(flag).is_empty() {
+        config.listen_metrics = urls::listen_addresses_with(flag, raw.text(flag), false)?;
+        config.listen_metrics_tls = urls::listen_addresses_with(flag, raw.text(flag), true)?;
+    }
+    if !config.listen_metrics_tls.is_empty() && config.tls.client.is_none() {
+        return Err(UsageError::invalid(format!(
+            "--{flag} with https:// needs --cert-file and --key-file; give them, or write http://"
+        )));
+    }
+    let ms = |flag| duration_ms(flag, raw.text(flag));
+    config.slow_request_ms = ms("warning-unary-request-duration")?;
+    config.slow_apply_ms = ms("warning-apply-duration")?;
+    if raw.bool("enable-distributed-tracing")? {
+        config.tracing = Some(tracing(raw)?);
+    }
+    Ok(())
+}
+
+fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
+    let flag = "distributed-tracing-address";
+    urls::check(flag, &format!("http://{}", raw.text(flag))).map_err(|_| {
+        let text = raw.text(flag);
+        UsageError::invalid(format!("--{flag} \"{text}\" is not host:port"))
+    })?;
+    let rate = raw.number("distributed-tracing-sampling-rate")?;
+    let Ok(per_million @ ..=1_000_000) = u32::try_from(rate) else {
+        return Err(UsageError::invalid(format!(
+            "--distributed-tracing-sampling-rate={rate} is not between 0 and 1000000"
+        )));
+    };
+    Ok(Tracing {
+        address: raw.text(flag).to_owned(),
+        service_name: raw.text("distributed-tracing-service-name").to_owned(),
+        instance_id: raw.text("distributed-tracing-instance-id").to_owned(),
+        per_million,
+    })
+}
+
+pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageError> {
+    let json = match raw.text("log-format") {
+        "" => called_as == CalledAs::Etcd,
+        "json" => true,
+        "console" => false,
+        other => {
+            return Err(UsageError::invalid(format!(
+                "--log-format \"{other}\" is neither json nor console"
+            )));
+        }
+    };
+    let mut outputs = Vec::new();
+    for name in raw.text("log-outputs").split(',') {
+        let output = match name.trim() {
+            // systemd puts stderr into its journal.
+            "" | "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
+            "stdout" => LogOutput::Stdout,
+            path => LogOutput::File(PathBuf::from(path)),
+        };
+        if !outputs.contains(&output) {
+            outputs.push(output);
+        }
+    }
+    let is_rotated = raw.bool("enable-log-rotation")?;
+    if is_rotated && !outputs.iter().any(|it| matches!(it, LogOutput::File(_))) {
+        let why = "--enable-log-rotation needs a file in --log-outputs";
+        return Err(UsageError::invalid(why.to_owned()));
+    }
+    Ok(LogConfig {
+        level: hot::log_level(raw)?,
+        json,
+        outputs,
+        rotation: is_rotated.then(|| rotation(raw)).transpose()?,
+        warnings: raw.warnings.clone(),
+    })
+}
+
+fn rotation(raw: &Raw) -> Result<Rotation, UsageError> {
+    let why = match serde_json::from_str::<Rotation>(raw.text("log-rotation-config-json")) {
+        Ok(it) if it.localtime => "names of files have the time in UTC; leave localtime out".into(),
+        Ok(rotation) => return Ok(rotation),
+        Err(error) => error.to_string(),
+    };
+    Err(UsageError::invalid(format!(
+        "--log-rotation-config-json: {why}"
+    )))
+}

@@ -1,0 +1,103 @@
+//! What a member does on a connection beside answering: WebSockets, pings, spans.
+
+use crate::lone::{Lone, until};
+use bytes::Bytes;
+use futures_util::{SinkExt, StreamExt};
+use prost::Message as _;
+use quorate_api::{client, etcdserverpb as pb, otlp};
+use quorate_node::config::Tracing;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::Role;
+
+#[tokio::test]
+async fn a_watch_runs_over_a_websocket_and_ends_with_it() {
+    let lone = Lone::new().await;
+    let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
+        .await
+        .unwrap();
+    // Key and answer are those of RFC 6455.
+    let head = "GET /v3/watch HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
+                Upgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+    socket.write_all(head.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    while !answer.ends_with("\r\n\r\n") {
+        answer.push(socket.read_u8().await.unwrap().into());
+    }
+    assert!(answer.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="), "{answer}");
+    let mut socket = WebSocketStream::from_raw_socket(socket, Role::Client, None).await;
+    let create = Message::text(r#"{"create_request":{"key":"YQ=="}}"#);
+    socket.send(create).await.unwrap();
+    let mut next = async || socket.next().await.unwrap().unwrap().to_string();
+    assert!(next().await.contains(r#""created":true"#));
+    lone.put("a", 1, 0).await;
+    assert!(next().await.contains(r#""value":"eA==""#));
+    socket.close(None).await.unwrap();
+    let watchers = async || lone.metric("etcd_debugging_mvcc_watcher_total") == 0;
+    until("the watcher has ended", watchers).await;
+}
+
+#[tokio::test]
+async fn a_client_that_answers_no_ping_is_let_go() {
+    let lone = Lone::configured(TempDir::new().unwrap(), |config| {
+        (config.ping_interval_ms, config.ping_timeout_ms) = (50, 2000);
+    })
+    .await;
+    let mut mute = TcpStream::connect(lone.node.client_addrs()[0])
+        .await
+        .unwrap();
+    let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    mute.write_all(preface_and_settings).await.unwrap();
+    let connections = || lone.metric("quorate_server_connections");
+    // With the one of `lone`, which answers, and the one that asks.
+    until("it is there", async || connections() == 3).await;
+    until("it is gone", async || connections() == 2).await;
+}
+
+#[tokio::test]
+async fn a_call_that_its_client_traces_reaches_the_collector_without_its_value() {
+    let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let lone = Lone::configured(TempDir::new().unwrap(), |config| {
+        config.tracing = Some(Tracing {
+            address: collector.local_addr().unwrap().to_string(),
+            service_name: "store".to_owned(),
+            instance_id: String::new(),
+            per_million: 0,
+        });
+    })
+    .await;
+    lone.put("untraced", 1, 0).await;
+    let mut request = tonic::Request::new(pb::PutRequest {
+        key: "traced".into(),
+        value: "secret".into(),
+        ..Default::default()
+    });
+    let parent = format!("00-{}-{}-01", "01".repeat(16), "02".repeat(8));
+    request
+        .metadata_mut()
+        .insert("traceparent", parent.parse().unwrap());
+    client::kv(lone.channel.clone()).put(request).await.unwrap();
+
+    let (socket, _) = collector.accept().await.unwrap();
+    let mut http = h2::server::handshake(socket).await.unwrap();
+    let (mut export, _respond) = http.accept().await.unwrap().unwrap();
+    tokio::spawn(async move { http.accept().await });
+    let frame: Bytes = export.body_mut().data().await.unwrap().unwrap();
+    let export = otlp::ExportTraceServiceRequest::decode(&frame[5..]).unwrap();
+    let [span] = &export.resource_spans[0].scope_spans[0].spans[..] else {
+        panic!("{export:?}");
+    };
+    assert_eq!(span.name, "etcdserverpb.KV/Put");
+    assert_eq!(
+        (&span.trace_id[..], &span.parent_span_id[..]),
+        (&[1; 16][..], &[2; 8][..])
+    );
+    let said = format!("{export:?}");
+    assert!(
+        said.contains(r#""traced""#) && !said.contains("secret"),
+        "{said}"
+    );
+}
