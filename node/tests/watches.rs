@@ -230,6 +230,24 @@ async fn a_streamed_range_is_the_plain_one_in_growing_pages() {
 }
 
 #[tokio::test]
+async fn a_streamed_page_is_ordered_by_values_that_it_does_not_show() {
+    let lone = Lone::new().await;
+    lone.put("a", 2, 0).await;
+    lone.put("b", 1, 0).await;
+    let request = pb::RangeRequest {
+        key: "a".into(),
+        range_end: "c".into(),
+        keys_only: true,
+        sort_target: pb::range_request::SortTarget::Value.into(),
+        ..Default::default()
+    };
+    let pages = client::kv(lone.channel.clone()).range_stream(request).await;
+    let page = next(pages.unwrap().get_mut()).await.range_response.unwrap();
+    let pairs = page.kvs.iter().map(|kv| (&kv.key[..], kv.value.len()));
+    assert!(pairs.eq([(&b"b"[..], 0), (b"a", 0)]), "{page:?}");
+}
+
+#[tokio::test]
 async fn over_plain_http_a_key_is_swapped_by_its_etag_and_watched_until_it_expires() {
     let lone = Lone::new().await;
     let put = |condition| {

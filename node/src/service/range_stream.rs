@@ -66,6 +66,9 @@ impl Pages {
             SortTarget::Value => a.value.cmp(&b.value),
         };
         page.kvs.sort_by(order);
+        if self.rest.keys_only {
+            page.kvs.iter_mut().for_each(|kv| kv.value.clear());
+        }
         Ok(page)
     }
 
@@ -73,6 +76,7 @@ impl Pages {
         let rest = &mut self.rest;
         let request = RangeRequest {
             limit: self.page_keys.min(rest.limit),
+            keys_only: rest.keys_only && self.sort_target != SortTarget::Value,
             ..rest.clone()
         };
         let page = call.range(request, |page, _| page).await?;
