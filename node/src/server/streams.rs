@@ -92,13 +92,11 @@ impl Streamed {
     }
 
     fn keep_alive(self: Arc<Self>, requests: Requests) -> Answers {
-        let stream = Arc::new((self.client.renewer(), self));
         let renewals = requests.map(move |message| {
-            let (stream, request) = (Arc::clone(&stream), message.and_then(decode));
+            let (this, request) = (Arc::clone(&self), message.and_then(decode));
             async move {
-                let (renewer, this) = &*stream;
                 let pb::LeaseKeepAliveRequest { id } = request?;
-                let (revision, ttl) = renewer.keep_alive(LeaseId(id)).await?;
+                let (revision, ttl) = this.call().keep_alive(LeaseId(id)).await?;
                 let (header, ttl) = (this.header(revision), ttl.unwrap_or(0).cast_signed());
                 encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
             }

@@ -101,8 +101,6 @@ pub struct Service {
     pub(super) timers: Timers,
     /// It has caught up since its start, or has waited long enough for that.
     pub(super) is_awake: AtomicBool,
-    /// Held by each stream of keep-alives.
-    pub(super) renewers: Arc<()>,
     /// What the smallest write would have added that was refused for want of room, and would be
     /// again; `u64::MAX` for none.
     pub(super) refused_bytes: AtomicU64,
@@ -128,7 +126,6 @@ impl Service {
             compared: Mutex::default(),
             hub: Mutex::default(),
             is_awake: AtomicBool::new(false),
-            renewers: Arc::default(),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),

@@ -1,51 +1,15 @@
 //! etcd's Lease service. Any member answers; `member/core/leases.rs` keeps the time.
 
-use super::call::{Call, Client, Terms};
+use super::call::Call;
 use super::errors::{self, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Asked;
 use super::timers::Timed;
 use crate::kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 use bytes::Bytes;
-use std::sync::Arc;
-use std::time::Duration;
 
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
-
-/// The more clients keep leases alive here, the longer their keep-alives wait for each other, so as
-/// to share a round of the quorum: a millisecond for so many streams. Leases last for seconds.
-const RENEWERS_PER_MS: u64 = 10;
-const GATHER_MS_MAX: u64 = 10;
-
-/// A client's stream of keep-alives.
-pub struct Renewer {
-    client: Client,
-    _counted: Arc<()>,
-}
-
-impl Client {
-    pub(crate) fn renewer(&self) -> Renewer {
-        Renewer {
-            client: self.clone(),
-            _counted: Arc::clone(&self.service.renewers),
-        }
-    }
-}
-
-impl Renewer {
-    /// As [`Call::keep_alive`].
-    pub async fn keep_alive(&self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
-        let service = &self.client.service;
-        let streams = Arc::strong_count(&service.renewers) as u64;
-        if let every_ms @ 1.. = (streams / RENEWERS_PER_MS).min(GATHER_MS_MAX) {
-            let (every_ns, clock) = (every_ms * 1_000_000, &service.clock);
-            let rest_ns = every_ns - clock.monotonic_ns() % every_ns;
-            clock.timer(Duration::from_nanos(rest_ns)).await;
-        }
-        self.client.call(Terms::default()).keep_alive(id).await
-    }
-}
 
 /// How a lease stands.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,9 +12,9 @@ use crate::peer::{LeaseQuestion, PeerMessage};
 use quorate_raft::{EntryId, Term, mark};
 use std::collections::BTreeMap;
 
-/// Leases and keys that end with one entry, unless one lease has more keys. One entry is under way
-/// at a time, so that clients' writes get between them.
-const CHECKPOINT_WORK_MAX: usize = 512;
+/// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
+/// committed at a time, so that clients' writes get between them.
+const CHECKPOINT_WORK_MAX: usize = 768;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
 #[derive(Default)]
@@ -142,7 +142,9 @@ impl Core {
     /// Proposes what remains of the leases that are due. Straight to the log: unlike a client's
     /// proposal, this must not be repeated in another term.
     fn checkpoint_leases(&mut self) {
-        if self.awaits_checkpoint() {
+        // The next one is synced while this turn applies the last.
+        let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
+        if self.awaits_checkpoint() && !is_next {
             return;
         }
         let (now_ms, reader) = (self.now_ms, self.store.reader());
