@@ -143,6 +143,8 @@ fn quorate(run: &Run, (name, port): (&'static str, u16)) -> Spec {
             port + 1
         ),
         format!("--initial-cluster={}", all.join(",")),
+        // As kubeadm has it: else the caches of quiet resources fall behind compaction.
+        "--watch-progress-notify-interval=5s".to_owned(),
     ];
     Spec {
         // One that has lost its directory joins, as the member that was added in its place.

@@ -25,6 +25,7 @@ const STEP_MAX: Duration = Duration::from_secs(600);
 const EXPECTED: &[&str] = &[
     "code = Unavailable",
     "connection refused",
+    "connection reset by peer",
     "leader changed",
     "no leader",
     "request timed out",

@@ -66,7 +66,8 @@ impl Core {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
         let learner = !self.votes();
-        let becomes_voter = |me: &Member| me.id == self.id() && me.becomes_voter;
+        // One that has only begun to catch up does not know yet what it was added as.
+        let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
         MemberStatus {
             phase: if self.removed {
                 Phase::Removed
@@ -93,7 +94,7 @@ impl Core {
                 RoleKind::Follower if learner => Role::Learner,
                 RoleKind::Follower => Role::Follower,
             },
-            is_standby: learner && !self.has_voted && !self.members.iter().any(becomes_voter),
+            is_standby: learner && !self.has_voted && self.members.iter().any(is_listed_so),
             commit: status.commit.0,
             applied: self.applied().index.0,
             durable: status.durable.0,

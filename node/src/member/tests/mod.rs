@@ -689,7 +689,7 @@ fn a_member_added_with_etcds_rules_starts_as_existing_and_finds_its_identity() {
     cluster.put(3, "from-a-learner", "x");
     assert_eq!(cluster.get(leader, "from-a-learner").as_deref(), Some("x"));
     assert_eq!(cluster.handle(3).status().role, Role::Learner);
-    assert!(cluster.handle(3).status().is_standby);
+    cluster.wait_for("it to know so", || cluster.handle(3).status().is_standby);
 }
 
 /// As etcd's own guide grows a cluster: no learner is asked for.

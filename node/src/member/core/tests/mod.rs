@@ -6,6 +6,7 @@ mod history;
 mod limits;
 pub mod lone;
 mod refusals;
+mod views;
 
 use crate::kv::Store;
 use crate::member::core::Core;
