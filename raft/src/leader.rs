@@ -27,6 +27,8 @@ pub(crate) struct Leader {
     /// Our first entry. Once it is committed, so is all before it, and we know what is committed.
     pub term_start: LogIndex,
     pub round: u64,
+    /// The last round in which every peer was asked.
+    pub round_for_all: u64,
     pub reads: Reads,
     pub transfer: Option<Transfer>,
     ticks_since_heartbeat: u32,
@@ -51,6 +53,7 @@ impl Leader {
             peers: BTreeMap::new(),
             term_start: last.next(),
             round: 0,
+            round_for_all: 0,
             reads: Reads::default(),
             transfer: None,
             ticks_since_heartbeat: 0,
@@ -100,7 +103,7 @@ impl Leader {
         }
         self.tick_transfer(common, out);
         self.ticks_since_heartbeat += 1;
-        if self.ticks_since_heartbeat >= common.config.heartbeat_ticks {
+        if self.ticks_since_heartbeat >= common.config.heartbeat_ticks || self.awaits_prompt() {
             self.begin_round(common, out);
         }
         self.leave_joint(common, out)
@@ -233,6 +236,9 @@ impl Leader {
         out: &mut Output,
     ) {
         let this_round = self.round;
+        let is_prompt = round == self.round_for_all
+            && common.log.membership().is_voter(from)
+            && !self.prompt_are_a_quorum(common);
         let Some(peer) = self.peers.get_mut(&from) else {
             mark!("change: a removed member answers");
             common.ignore(from, "heartbeat answer: not a member", out);
@@ -244,6 +250,7 @@ impl Leader {
         }
         peer.answers();
         peer.round = peer.round.max(round);
+        peer.is_prompt |= is_prompt;
         if peer.has_lost_append(round) {
             self.replicate_or_ask(common, from, out);
         }
@@ -253,8 +260,21 @@ impl Leader {
     /// Begins a heartbeat round: it keeps us in office and confirms the reads registered so far.
     pub fn begin_round(&mut self, common: &mut Common, out: &mut Output) {
         self.ticks_since_heartbeat = 0;
+        self.round_for_all = self.round + 1;
+        for peer in self.peers.values_mut() {
+            peer.is_prompt = false;
+        }
+        self.ask(common, |_| true, out);
+    }
+
+    /// Begins a round that is only for reads.
+    pub fn ask_prompt(&mut self, common: &mut Common, out: &mut Output) {
+        self.ask(common, |peer| peer.is_prompt, out);
+    }
+
+    fn ask(&mut self, common: &mut Common, is_asked: fn(&Progress) -> bool, out: &mut Output) {
         self.round += 1;
-        for (id, peer) in &self.peers {
+        for (id, peer) in self.peers.iter().filter(|(_, peer)| is_asked(peer)) {
             // Never claim more than the peer is known to hold (B6).
             let commit = common.commit().min(peer.matched);
             let message = Message::Heartbeat {

@@ -157,6 +157,10 @@ impl Node {
         let common = &mut self.common;
         match (&mut self.role, common.leader()) {
             (Role::Leader(leader), _) => leader.local_read(common, read, out)?,
+            // Its question would vouch for a term that it may have forgotten to have left.
+            (Role::Follower, Some(_)) if common.repair.is_some() => {
+                return Err(ReadError::NoLeader);
+            }
             (Role::Follower, Some(_))
                 if common.forwarded_count() >= common.config.pending_reads_max =>
             {

@@ -27,6 +27,8 @@ pub(crate) struct Progress {
     silent_ticks: u32,
     has_answered: bool,
     pub round: u64,
+    /// It has answered the last round for all before a quorum had.
+    pub is_prompt: bool,
     /// The last round that had begun at the first tick after the newest append left; `None` before
     /// that tick. Whoever answers a later round has received that append, or never will.
     round_after_append: Option<u64>,
@@ -71,6 +73,7 @@ impl Progress {
             silent_ticks: 0,
             has_answered: false,
             round: 0,
+            is_prompt: false,
             round_after_append: None,
             repairing: false,
         }

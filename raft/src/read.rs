@@ -5,6 +5,10 @@
 //! the read was registered. An answer to an older round proves nothing: another leader may have
 //! committed since, before the read began (E2). So reads that arrive while a round is in flight
 //! wait, together, for the next one.
+//!
+//! Two things save messages. A follower that asks has shown, after its read began, that it is in
+//! our term: where the two of us are a quorum, there is no round. And a round for reads goes only
+//! to the quorum that was first to answer the last round for all; after a tick everybody is asked.
 
 use crate::common::{Common, Need};
 use crate::error::ReadError;
@@ -62,7 +66,11 @@ impl Leader {
             origin: Some(from),
             read,
         };
-        if self.reads_pending() >= common.config.pending_reads_max {
+        let has_confirmed = |id| id == from || id == common.id();
+        if self.knows_commit(common) && quorum::agrees(common.log.membership(), has_confirmed) {
+            mark!("read: confirmed by who asks");
+            answer(common, read, Some(common.commit()), out);
+        } else if self.reads_pending() >= common.config.pending_reads_max {
             answer(common, read, None, out);
         } else {
             self.register(common, read, out);
@@ -73,8 +81,25 @@ impl Leader {
     pub fn begin_waiting_reads(&mut self, common: &mut Common, out: &mut Output) {
         let may_begin = self.knows_commit(common) && self.reads.confirming.is_empty();
         if may_begin && !self.reads.waiting.is_empty() {
-            self.begin_round(common, out);
+            if self.prompt_are_a_quorum(common) {
+                mark!("read: asks only a quorum");
+                self.ask_prompt(common, out);
+            } else {
+                self.begin_round(common, out);
+            }
         }
+    }
+
+    pub fn prompt_are_a_quorum(&self, common: &Common) -> bool {
+        quorum::agrees(common.log.membership(), |id| {
+            id == common.id() || self.peers.get(&id).is_some_and(|peer| peer.is_prompt)
+        })
+    }
+
+    /// Whether reads wait for a round in which not everybody was asked.
+    pub fn awaits_prompt(&self) -> bool {
+        let oldest = self.reads.confirming.front();
+        oldest.is_some_and(|it| it.round > self.round_for_all)
     }
 
     /// A round begins: all registered reads are part of it, once the commit index is known (E1).
