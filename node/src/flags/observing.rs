@@ -56,6 +56,32 @@ fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
     })
 }
 
+/// As in etcd, installations may pass such settings all the time; they are told that it is in vain.
+fn without_their_switch(raw: &Raw) -> Result<Vec<String>, UsageError> {
+    let mut warnings = Vec::new();
+    for (switch, flag) in [
+        ("enable-log-rotation", "log-rotation-config-json"),
+        ("enable-distributed-tracing", "distributed-tracing-address"),
+        (
+            "enable-distributed-tracing",
+            "distributed-tracing-service-name",
+        ),
+        (
+            "enable-distributed-tracing",
+            "distributed-tracing-instance-id",
+        ),
+        (
+            "enable-distributed-tracing",
+            "distributed-tracing-sampling-rate",
+        ),
+    ] {
+        if raw.is_set(flag) && !raw.bool(switch)? {
+            warnings.push(format!("--{flag} has no effect without --{switch}"));
+        }
+    }
+    Ok(warnings)
+}
+
 pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageError> {
     let json = match raw.text("log-format") {
         "" => called_as == CalledAs::Etcd,
@@ -89,7 +115,7 @@ pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageErro
         json,
         outputs,
         rotation: is_rotated.then(|| rotation(raw)).transpose()?,
-        warnings: raw.warnings.clone(),
+        warnings: [raw.warnings.clone(), without_their_switch(raw)?].concat(),
     })
 }
 

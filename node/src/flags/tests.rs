@@ -436,6 +436,7 @@ fn warnings(line: &str) -> String {
 fn what_installers_pass_regardless_starts_with_a_warning() {
     assert!(warnings("--feature-gates=LeaseCheckpoint=true").contains("always on"));
     assert!(warnings("--unsafe-no-fsync").contains("no effect"));
+    assert!(warnings("--distributed-tracing-address=a:1").contains("no effect without"));
     let plain = "--listen-peer-urls http://127.0.0.1:1 --peer-cert-file c --peer-key-file k";
     assert!(warnings(plain).contains("can act as a member"));
     assert!(config(plain).tls.peer.is_none());
@@ -490,6 +491,10 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
         ),
         (
             "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-client-cert-auth",
+            "cannot verify",
+        ),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-crl-file=f",
             "cannot verify",
         ),
         ("--auth-token=jwt,sign-method=none", "choose EdDSA"),

@@ -254,7 +254,8 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         return Ok(None);
     };
     if matches!(tls.own, Own::SelfSigned { .. }) && tls.trusted_ca_file.is_none() {
-        return match PEER.others.iter().find(|flag| is_given(raw, flag)) {
+        let mut verifying = PEER.others.iter().chain(&PEER.crl);
+        return match verifying.find(|flag| is_given(raw, flag)) {
             Some(flag) => refuse(format!(
                 "--{flag} with --peer-auto-tls: such members cannot verify each other"
             )),
