@@ -5,6 +5,7 @@
 //! May assume: the stream is connected and, once there is TLS, decrypted: any byte stream will do.
 //! Must not know: what a request means.
 
+use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::context::{CONCURRENT_STREAMS_MAX, Context};
 use super::frame::{send, send_patiently, while_open};
@@ -166,14 +167,14 @@ where
         let io = ClientIo::new(read, io);
         match protocol {
             Protocol::Http1 => {
-                http1(&connection, io, &seat).await;
+                Box::pin(http1(&connection, io, &seat)).await;
                 if let Some(head) = connection.upgrade.get() {
                     let call = Box::pin(gateway::upgraded(&connection, head));
                     let call = seated(&connection, &seat, call);
                     seat.closing().run_until_cancelled(call).await;
                 }
             }
-            Protocol::Http2 => http2(&connection, io, &seat).await,
+            Protocol::Http2 => http2(&connection, LazyPongs::new(io), &seat).await,
         }
     }
 }

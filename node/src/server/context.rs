@@ -68,7 +68,8 @@ impl Config {
             name: node.name.clone(),
             max_request_bytes: node.max_request_bytes,
             max_concurrent_streams: node.max_concurrent_streams,
-            threads: std::thread::available_parallelism().map_or(1, usize::from),
+            // A core is left for the log, the peers and applying.
+            threads: std::thread::available_parallelism().map_or(1, |it| (it.get() - 1).max(1)),
             connections_max: connections_max(descriptors),
             gateway: node.gateway,
             extensive_metrics: node.extensive_metrics,

@@ -16,6 +16,7 @@
 mod admin;
 mod admin_port;
 mod auth;
+mod bdp;
 mod client_io;
 mod connection;
 mod context;
