@@ -81,17 +81,26 @@ impl Handle {
         answer.await.unwrap_or(Err(RequestError::Stopped))
     }
 
-    /// Asks the leader how many ms remain of a lease, perhaps after renewing it. Only behind a
-    /// [`Handle::read_barrier`]. `None`: it cannot say, or a renewal must go through the log.
+    /// Asks the leader how many ms remain of a lease, perhaps after renewing it. An answer is a
+    /// [`Handle::read_barrier`] too. `None`: it cannot say, or a renewal must go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
         let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
-        self.request(Input::Lease { question, reply }).ok()?;
+        let event = Event::Input(Input::Lease { question, reply });
+        let turns = &self.shared.turns;
+        turns
+            .request(event, INBOX_REQUESTS_MAX, Urgency::Later)
+            .ok()?;
         answer.await.ok()?
     }
 
     /// Notified after each turn that has applied something. For one listener.
     pub fn applied(&self) -> &Notify {
         &self.shared.applied
+    }
+
+    /// Says whether clients watch here: the leader then tells of every commit at once.
+    pub fn set_watched(&self, is_watched: bool) {
+        self.shared.is_watched.store(is_watched, Ordering::Relaxed);
     }
 
     /// Runs the member's turns for requests that tasks of this thread make, once the tasks that are

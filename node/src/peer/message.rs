@@ -185,6 +185,8 @@ pub enum PeerMessage {
     Compared {
         is_equal: bool,
     },
+    /// To the leader, with each ping: clients watch here.
+    Watched,
 }
 
 impl PeerMessage {
@@ -199,6 +201,7 @@ impl PeerMessage {
             | Self::LeasesReply { .. }
             | Self::Compare { .. }
             | Self::Compared { .. }
+            | Self::Watched
             | Self::Ping { .. }
             | Self::Pong { .. }
             | Self::HistoryWanted { .. } => false,

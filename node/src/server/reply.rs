@@ -8,9 +8,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use futures_util::task::AtomicWaker;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
-use std::task::Poll;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, Wake, Waker};
 
 /// The body of an answer.
 pub(super) enum Payload {
@@ -219,12 +222,43 @@ pub(super) fn unless(
     mut answers: BoxStream<'static, Result<Bytes, Status>>,
     failure: impl Future<Output = Status> + Send + 'static,
 ) -> BoxStream<'static, Result<Bytes, Status>> {
-    let mut failure = Box::pin(stream::once(failure).map(Err));
+    let mut failure = when_woken(Box::pin(stream::once(failure).map(Err)));
     let both = stream::poll_fn(move |task| match failure.poll_next_unpin(task) {
         Poll::Pending => answers.poll_next_unpin(task),
         failed => failed,
     });
     both.boxed()
+}
+
+/// A stream that is polled only when it has asked for it, and not whenever its task is woken. For
+/// those that seldom have anything, and share a task with one that often has.
+pub(super) fn when_woken<S: Stream + Unpin>(mut inner: S) -> impl Stream<Item = S::Item> + Unpin {
+    let bell = Arc::new(Bell::default());
+    let waker = Waker::from(Arc::clone(&bell));
+    stream::poll_fn(move |task| {
+        bell.task.register(task.waker());
+        if bell.is_silent.swap(true, Ordering::AcqRel) {
+            return Poll::Pending;
+        }
+        let polled = inner.poll_next_unpin(&mut std::task::Context::from_waker(&waker));
+        if polled.is_ready() {
+            bell.is_silent.store(false, Ordering::Release);
+        }
+        polled
+    })
+}
+
+#[derive(Default)]
+struct Bell {
+    is_silent: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.is_silent.store(false, Ordering::Release);
+        self.task.wake();
+    }
 }
 
 /// As text if it is, else as base64.

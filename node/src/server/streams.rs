@@ -6,12 +6,12 @@
 use super::context::Context;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
-use super::reply::unless;
+use super::reply::{unless, when_woken};
 use super::{convert, health, watch_wire};
 use crate::kv::{LeaseId, Revision};
 use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::future::{self, FutureExt};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use quorate_api::limits::ETCD_STORAGE_VERSION;
 use quorate_api::{etcdserverpb as pb, v3electionpb};
@@ -60,7 +60,8 @@ impl Streamed {
             Rpc::Observe => this.observe(only(&mut requests).await?),
             _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
         };
-        Ok(unless(unless(answers, leader_lost), stopped))
+        let ended = future::select(leader_lost.boxed(), stopped.boxed());
+        Ok(unless(answers, ended.map(|it| it.factor_first().0)))
     }
 
     /// The terms were checked when the stream began: an election does not end it.
@@ -88,11 +89,11 @@ impl Streamed {
                 Ok(None)
             }
         });
-        Ok(stream::select(failures, answers).boxed())
+        Ok(stream::select(when_woken(failures.boxed()), answers).boxed())
     }
 
     fn keep_alive(self: Arc<Self>, requests: Requests) -> Answers {
-        let renewals = requests.map(move |message| {
+        let renewals = when_woken(requests).map(move |message| {
             let (this, request) = (Arc::clone(&self), message.and_then(decode));
             async move {
                 let pb::LeaseKeepAliveRequest { id } = request?;

@@ -12,6 +12,9 @@ use quorate_api::etcdserverpb::watch_create_request::FilterType;
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::mvccpb;
 
+/// What a response takes beside its events, about.
+const HEAD_BYTES: usize = 48;
+
 pub(super) async fn carry_out(
     request: pb::WatchRequest,
     stream: &WatchStream,
@@ -44,7 +47,9 @@ pub(super) fn encode(
     member: &MemberStatus,
     fragment_bytes: usize,
 ) -> Result<Bytes, Status> {
-    let mut frames = Vec::new();
+    let events = responses.iter().flat_map(WatchResponse::events);
+    let event_bytes: usize = events.map(|event| encoded(event).len()).sum();
+    let mut frames = Vec::with_capacity(responses.len() * HEAD_BYTES + event_bytes);
     for response in responses {
         let (mut head, mut rest) = (head(response, member), response.events());
         let may_split = matches!(response.news, News::Events { fragment: true, .. });

@@ -120,6 +120,7 @@ impl Dispatcher {
                     hub.position = None;
                 }
             }
+            service.handle.set_watched(hub.position.is_some());
             hub.position.is_some()
         })
     }
@@ -150,11 +151,18 @@ fn dispatch(service: &Service, cursor: &mut Cursor) -> Result<bool, kv::Error> {
     let shared = share(cursor, &events, &matches)?;
     matches.sort_unstable();
     let mut hub = service.hub.lock();
+    let (mut last, mut events): (&[Match], Arc<[_]>) = (&[], Arc::default());
+    let wanted = |it: &Match| (it.event, usize::from(it.prev_kv));
     for own in matches.chunk_by(|a, b| a.watcher == b.watcher) {
-        let events = own
-            .iter()
-            .filter_map(|it| shared[it.event][usize::from(it.prev_kv)].clone());
-        hub.deliver(own[0].watcher, revision, events.collect());
+        // Watchers that want the same share the list as well.
+        if !own.iter().map(wanted).eq(last.iter().map(wanted)) {
+            let variants = own.iter().map(wanted);
+            events = variants
+                .filter_map(|(event, at)| shared[event][at].clone())
+                .collect();
+            last = own;
+        }
+        hub.deliver(own[0].watcher, revision, Arc::clone(&events));
     }
     Ok(true)
 }

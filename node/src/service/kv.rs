@@ -263,10 +263,16 @@ impl Service {
     async fn before_read(&self, is_serializable: bool) -> Result<(), Status> {
         if !is_serializable {
             self.handle.read_barrier().await?;
-        } else if !self.is_awake.load(Ordering::Relaxed) {
-            Box::pin(self.wake_up()).await;
+        } else {
+            self.awake().await;
         }
         Ok(())
+    }
+
+    pub(super) async fn awake(&self) {
+        if !self.is_awake.load(Ordering::Relaxed) {
+            Box::pin(self.wake_up()).await;
+        }
     }
 
     /// After a crash the state is behind what this member has served, until a leader says how much

@@ -59,16 +59,22 @@ impl Call<'_> {
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
         let _room = self.enter(Asked::KeepAlive(id)).await?;
         let service = &self.client.service;
-        let reader = self.client.fresh_reader(Asked::KeepAlive(id)).await?;
+        let known = service.handle.reader().and_then(|it| it.lease(id));
+        let renewed = match known {
+            Some(lease) if lease.remaining_ms.is_none() => service.handle.ask_lease(id, true).await,
+            _ => None,
+        };
+        if renewed.is_none() {
+            service.handle.read_barrier().await?;
+        }
+        let reader = self.client.reader(Asked::KeepAlive(id))?;
         // In this order: a success never names a revision at which the lease had ended.
         let (revision, lease) = (reader.revision(), reader.lease(id));
-        let Some(lease) = lease else {
+        if lease.is_none() {
             return Ok((revision, None));
-        };
+        }
         service.metrics.server.leases_renewed.inc();
-        if lease.remaining_ms.is_none()
-            && let Some(ttl_ms) = service.handle.ask_lease(id, true).await
-        {
+        if let Some(ttl_ms) = renewed {
             return Ok((revision, Some(ttl_ms / 1000)));
         }
         match propose(self.client, Op::Lease(LeaseOp::Renew(id))).await {

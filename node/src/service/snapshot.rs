@@ -16,9 +16,9 @@ const DURABLE_INTERVAL: Duration = Duration::from_millis(10);
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Beside writes, the rest after a piece is so many times as long as making and sending it took.
-const REST_FACTOR: u32 = 3;
+const REST_FACTOR: u32 = 5;
 /// A slow client is no burden, and is not made much slower.
-const REST_MAX: Duration = Duration::from_millis(50);
+const REST_MAX: Duration = Duration::from_millis(100);
 
 /// A snapshot under way. It keeps its segments on the disk until it is dropped.
 pub struct Download {

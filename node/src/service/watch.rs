@@ -87,6 +87,9 @@ impl WatchStream {
             return permitted;
         }
         let (service, stream) = (&self.client.service, self.number);
+        if watch.start.0 == 0 {
+            service.awake().await;
+        }
         let current = service.watched_revision();
         service.with_hub(|hub| {
             let created = if watch.start.0 < 0 {
@@ -171,7 +174,10 @@ impl WatchStream {
             Ok((events, through)) => {
                 let has_events = !events.is_empty();
                 let is_wanted = hub.replayed(self.number, replay, through, has_events);
-                let news = News::Events { events, fragment };
+                let news = News::Events {
+                    events: events.into(),
+                    fragment,
+                };
                 Ok((is_wanted && has_events).then_some(WatchResponse {
                     id,
                     revision: to,

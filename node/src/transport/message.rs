@@ -10,7 +10,7 @@ use crate::peer::{
     PeerStart,
 };
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 to 20 are in [`PeerMessage`]'s,
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 21 are in [`PeerMessage`]'s,
 /// 11 to 15 in those of `SnapshotMessage`.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
@@ -32,6 +32,7 @@ codec! {
         18 = LeasesReply { call, answers },
         19 = Compare { index, digest },
         20 = Compared { is_equal },
+        21 = Watched,
     }
 
     enum ForwardRefusal {

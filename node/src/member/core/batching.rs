@@ -1,38 +1,90 @@
-//! When a leader proposes: at once, unless a batch is about to be committed.
+//! When a leader proposes: at once, unless company is near.
 //!
 //! Each batch costs every member a sync and some messages, however small it is. What arrives while
 //! one is under way would mostly wait for these syncs anyway, so it waits here and shares the next.
-//! Where commits are slow, as between distant members, batches overlap instead. Nothing waits for a
-//! timer. Must not know: what is proposed.
+//! Where commits are slow, as between distant members, batches overlap instead.
+//!
+//! Clients that have just been answered tend to ask again. So where there are several, the next
+//! batch waits until as many are back, but no longer than the commit took. One client never waits.
+//! Must not know: what is proposed.
 
 use quorate_raft::LogIndex;
 
 /// A commit that takes longer is not waited for.
-const QUICK_MS: u64 = 10;
+const QUICK_US: u64 = 10_000;
 /// So many proposals are worth a batch of their own.
 const MANY: usize = 256;
+/// Fewer clients are not waited for.
+const SEVERAL: usize = 4;
+const GATHERING_US_MAX: u64 = 2000;
+/// A batch that follows the last commit within this time continues a run.
+pub const RUN_GAP_US: u64 = 5000;
+const RUN_BATCHES_MIN: u64 = 16;
+
+#[derive(Clone, Copy)]
+struct Batch {
+    last: LogIndex,
+    len: usize,
+    since_us: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Gathering {
+    expected: usize,
+    until_us: u64,
+}
 
 #[derive(Default)]
 pub struct Batching {
-    /// The end of the oldest batch that we have not seen committed, and when it was proposed.
-    under_way: Option<(LogIndex, u64)>,
+    /// The oldest batch that we have not seen committed.
+    under_way: Option<Batch>,
     was_quick: bool,
+    gathering: Option<Gathering>,
+    committed_us: u64,
+    /// Batches in a row that have followed each other closely.
+    run: u64,
 }
 
 impl Batching {
-    pub fn is_due(&mut self, waiting: usize, commit: LogIndex, now_ms: u64) -> bool {
-        let Some((last, since_ms)) = self.under_way else {
-            return true;
-        };
-        let is_quick = now_ms.saturating_sub(since_ms) <= QUICK_MS;
-        if commit >= last {
-            (self.under_way, self.was_quick) = (None, is_quick);
+    pub fn is_due(&mut self, waiting: usize, commit: LogIndex, now_us: u64) -> bool {
+        if let Some(batch) = self.under_way {
+            let took_us = now_us.saturating_sub(batch.since_us);
+            if commit < batch.last {
+                return !self.was_quick || took_us > QUICK_US || waiting >= MANY;
+            }
+            (self.under_way, self.was_quick) = (None, took_us <= QUICK_US);
+            self.committed_us = now_us;
+            let expected = (batch.len + waiting).min(MANY);
+            let until_us = now_us + took_us.min(GATHERING_US_MAX);
+            self.gathering = (expected >= SEVERAL).then_some(Gathering { expected, until_us });
         }
-        commit >= last || !self.was_quick || !is_quick || waiting >= MANY
+        self.gathering
+            .take_if(|it| waiting >= it.expected || now_us >= it.until_us);
+        self.gathering.is_none()
     }
 
-    pub fn proposed(&mut self, last: LogIndex, now_ms: u64) {
-        self.under_way.get_or_insert((last, now_ms));
+    /// A batch of `len` proposals ends with the entry `last`.
+    pub fn proposed(&mut self, last: LogIndex, len: usize, now_us: u64) {
+        if self.under_way.is_none() {
+            let is_close = now_us <= self.committed_us + RUN_GAP_US;
+            self.run = if is_close { self.run + 1 } else { 0 };
+            let since_us = now_us;
+            self.under_way = Some(Batch {
+                last,
+                len,
+                since_us,
+            });
+        }
+    }
+
+    /// When [`Batching::is_due`] must be asked again although nothing has arrived.
+    pub fn due_us(&self) -> Option<u64> {
+        self.gathering.map(|it| it.until_us)
+    }
+
+    /// Whether another batch is likely to follow in a moment.
+    pub fn is_in_a_run(&self, now_us: u64) -> bool {
+        self.run >= RUN_BATCHES_MIN && now_us <= self.committed_us + QUICK_US
     }
 }
 
@@ -40,29 +92,41 @@ impl Batching {
 mod tests {
     use super::*;
 
-    /// Entry 1 took so long, and entry 2 was proposed at 100 ms.
-    fn after_a_commit_of(ms: u64) -> Batching {
+    /// Entry 1 took so long, and entry 2 was proposed at 100 ms, for so many clients.
+    fn after_a_commit_of(us: u64, clients: usize) -> Batching {
         let mut batching = Batching::default();
-        batching.proposed(LogIndex(1), 0);
-        assert!(batching.is_due(1, LogIndex(1), ms));
-        batching.proposed(LogIndex(2), 100);
+        batching.proposed(LogIndex(1), 1, 0);
+        assert!(batching.is_due(1, LogIndex(1), us));
+        batching.proposed(LogIndex(2), clients, 100_000);
         batching
     }
 
     #[test]
     fn a_few_proposals_wait_for_a_commit_that_is_near() {
-        let mut batching = after_a_commit_of(1);
-        assert!(!batching.is_due(1, LogIndex(1), 101));
-        assert!(batching.is_due(MANY, LogIndex(1), 101));
+        let mut batching = after_a_commit_of(1000, 1);
+        assert!(!batching.is_due(1, LogIndex(1), 101_000));
+        assert!(batching.is_due(MANY, LogIndex(1), 101_000));
         assert!(
-            batching.is_due(1, LogIndex(1), 101 + QUICK_MS),
+            batching.is_due(1, LogIndex(1), 101_000 + QUICK_US),
             "it is late"
         );
-        assert!(batching.is_due(1, LogIndex(2), 102));
+        assert!(batching.is_due(1, LogIndex(2), 102_000));
     }
 
     #[test]
-    fn between_distant_members_nothing_waits() {
-        assert!(after_a_commit_of(30).is_due(1, LogIndex(1), 101));
+    fn between_distant_members_nothing_waits_for_a_commit() {
+        assert!(after_a_commit_of(30_000, 1).is_due(1, LogIndex(1), 101_000));
+    }
+
+    #[test]
+    fn several_clients_are_awaited_until_they_are_back_or_for_as_long_as_the_commit_took() {
+        for (waiting, now_us) in [(8, 100_301), (3, 100_600)] {
+            let mut batching = after_a_commit_of(1000, 6);
+            assert!(!batching.is_due(2, LogIndex(2), 100_300));
+            assert_eq!(batching.due_us(), Some(100_600));
+            assert!(!batching.is_due(waiting - 1, LogIndex(2), now_us - 1));
+            assert!(batching.is_due(waiting, LogIndex(2), now_us));
+            assert_eq!(batching.due_us(), None);
+        }
     }
 }

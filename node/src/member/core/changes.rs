@@ -5,7 +5,7 @@
 //! travel.
 
 use crate::codec::MEMBERSHIP_IDS_MAX;
-use crate::kv::{self, Caller, Member, MemberOp};
+use crate::kv::{self, Caller, Member, MemberOp, Op};
 use crate::member::core::Core;
 use crate::member::core::calls::Step;
 use crate::peer::{CallRefusal, MemberChange, MemberRequest};
@@ -64,7 +64,9 @@ impl Core {
                     peer_urls: peer_urls.clone(),
                 };
                 self.check_members(&op)?;
-                Ok(Some(Step::Command(self.propose_member_op(caller, op))))
+                Ok(Some(Step::Command(
+                    self.propose_unawaited(caller, Op::Member(op)),
+                )))
             }
         }
     }
@@ -185,7 +187,7 @@ impl Core {
         expected: Option<u64>,
         op: Option<(&Caller, MemberOp)>,
     ) -> Result<(), Held> {
-        let context = op.map(|(caller, op)| self.member_command(0, caller, op));
+        let context = op.map(|(caller, op)| self.own_command(0, caller, Op::Member(op)));
         let expected = expected.map_or(self.raft.status().membership_index, LogIndex);
         match self.raft.propose_membership(
             &[change],

@@ -4,9 +4,8 @@
 //! memory, or a bug, had one apply an entry differently. The state's rolling digest is compared, so
 //! nothing is read for it. Must not know: what the digest covers.
 
-use crate::kv::{Alarm, AlarmKind, Command, Op, RequestId};
+use crate::kv::{Alarm, AlarmKind, Caller, Op};
 use crate::member::core::Core;
-use crate::member::core::proposals::Waiter;
 use crate::peer::PeerMessage;
 use quorate_raft::{LogIndex, MemberId, mark};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,6 +19,8 @@ pub struct Comparison {
     /// What peers have asked, until we have applied as much.
     asked: BTreeMap<u64, (LogIndex, u64)>,
     differing: BTreeSet<u64>,
+    /// Who has not answered the last question.
+    awaited: BTreeSet<u64>,
     /// When we ask next.
     due_ms: Option<u64>,
 }
@@ -69,9 +70,11 @@ impl Core {
         }
         let is_due = self.comparison.due_ms.is_some_and(|ms| ms <= self.now_ms);
         if is_due && applied.term == self.raft.term() {
-            // Again soon, unless somebody answers.
+            // Again soon, unless the answers settle it.
             self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
-            let index = applied.index;
+            let (index, awaited) = (applied.index, &mut self.comparison.awaited);
+            let others = self.members.iter().map(|member| member.id);
+            *awaited = others.filter(|id| *id != self.raft.id().0).collect();
             let peers = self.connected.keys();
             let questions = peers.map(|peer| (*peer, PeerMessage::Compare { index, digest }));
             self.effects.send.extend(questions);
@@ -79,8 +82,12 @@ impl Core {
     }
 
     pub(super) fn compared(&mut self, with: u64, is_equal: bool) {
-        let next_ms = self.config.comparison.every_ms;
-        self.comparison.due_ms = next_ms.map(|ms| self.now_ms.saturating_add(ms));
+        self.comparison.awaited.remove(&with);
+        // Whoever agrees with a majority cannot be outvoted.
+        if self.comparison.awaited.is_empty() || is_equal && self.agrees_with_most() {
+            let next_ms = self.config.comparison.every_ms;
+            self.comparison.due_ms = next_ms.map(|ms| self.now_ms.saturating_add(ms));
+        }
         if is_equal {
             mark!("comparison: two members agree");
             self.comparison.differing.remove(&with);
@@ -100,6 +107,12 @@ impl Core {
         }
     }
 
+    fn agrees_with_most(&self) -> bool {
+        let (voters, comparison) = (&self.raft.membership().voters, &self.comparison);
+        let is_open = |id| comparison.awaited.contains(id) || comparison.differing.contains(id);
+        2 * voters.iter().filter(|it| !is_open(&it.0)).count() > voters.len()
+    }
+
     fn raise_corrupt(&mut self) {
         let (kind, member, raised) = (AlarmKind::Corrupt, self.id(), true);
         let alarm = Alarm { kind, member };
@@ -108,10 +121,6 @@ impl Core {
         }
         // Should the proposal be lost, the next comparison repeats it.
         self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
-        self.next_own += 1;
-        let (member, counter) = (self.config.boot_nonce, self.next_own);
-        let command = Command::new(RequestId { member, counter }, Op::Alarm { alarm, raised });
-        self.proposals
-            .add(counter, command.encode(), Waiter::Nobody, self.now_ms);
+        self.propose_unawaited(&Caller::NODE, Op::Alarm { alarm, raised });
     }
 }

@@ -58,25 +58,25 @@ impl Core {
             name: name.clone(),
             client_urls: urls.clone(),
         };
-        self.own = Some(self.propose_member_op(&Caller::NODE, op));
+        self.own = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
     }
 
-    /// Proposes a plain command about members; returns our counter of it.
-    pub(super) fn propose_member_op(&mut self, caller: &Caller, op: MemberOp) -> u64 {
+    /// Proposes a command for which no client waits; returns our counter of it.
+    pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
         self.next_own += 1;
         let counter = self.next_own;
-        let command = self.member_command(counter, caller, op);
+        let command = self.own_command(counter, caller, op);
         self.proposals
             .add(counter, command, Waiter::Nobody, self.now_ms);
         counter
     }
 
-    pub(super) fn member_command(&self, counter: u64, caller: &Caller, op: MemberOp) -> Arc<[u8]> {
+    pub(super) fn own_command(&self, counter: u64, caller: &Caller, op: Op) -> Arc<[u8]> {
         let request = RequestId {
             member: self.config.boot_nonce,
             counter,
         };
-        let command = Command::new(request, Op::Member(op));
+        let command = Command::new(request, op);
         let caller = caller.clone();
         Command { caller, ..command }.encode()
     }

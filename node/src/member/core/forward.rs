@@ -20,6 +20,7 @@ const PROPOSE_BYTES_MAX: usize = 4 << 20;
 impl Core {
     /// A follower hands us proposals for `term`.
     pub(super) fn take_forward(&mut self, from: u64, term: Term, commands: Vec<(u64, Arc<[u8]>)>) {
+        self.tell_commits_at_once(from, self.config.tick_ms);
         let leads = self.leads_in(term);
         if leads && !self.is_overloaded() && self.forwarded.has_room() {
             for (counter, mut command) in commands {
@@ -40,6 +41,11 @@ impl Core {
         };
         let counters = commands.into_iter().map(|(counter, _)| counter).collect();
         self.refuse_forward(from, term, why, counters);
+    }
+
+    pub(super) fn tell_commits_at_once(&mut self, follower: u64, for_ms: u64) {
+        self.announcing
+            .tell_at_once(follower, self.now_us, for_ms * 1000);
     }
 
     pub(super) fn leads_in(&self, term: Term) -> bool {
@@ -107,7 +113,7 @@ impl Core {
         let waiting = self.forwarded.len() + self.proposals.unsent_len();
         if !self
             .batching
-            .is_due(waiting, self.raft.commit(), self.now_ms)
+            .is_due(waiting, self.raft.commit(), self.now_us)
         {
             mark!("proposal: waits for the batch before it", waiting > 0);
             return;
@@ -116,7 +122,8 @@ impl Core {
         self.propose_forwarded();
         self.propose_unsent();
         if self.raft.last() != before {
-            self.batching.proposed(self.raft.last().index, self.now_ms);
+            self.batching
+                .proposed(self.raft.last().index, waiting, self.now_us);
         }
     }
 

@@ -1,21 +1,47 @@
 //! The leader keeps the time of leases: it renews them without the log, and proposes their expiry.
-//! A follower hands it all questions of a turn in one message.
+//! A follower hands it the questions that have gathered in one message.
 //!
-//! May assume: whoever asks has passed a read barrier since its client's request came. Any later
-//! leader then takes over after that request, and gives an active lease a whole TTL from there on.
+//! An answer counts when a read barrier that began with its question is passed in the same term.
+//! Any later leader then takes over after the client's request came, and gives an active lease a
+//! whole TTL from there on.
 
 use crate::kv::{Command, LeaseId, LeaseOp, Op, RequestId};
 use crate::member::core::Core;
 use crate::member::core::input::LeaseReply;
 use crate::member::core::lease_timers::LeaseTimers;
+use crate::member::reply::{Answer, Reply};
+use crate::member::types::RequestError;
 use crate::peer::{LeaseQuestion, PeerMessage};
 use quorate_raft::{EntryId, Term, mark};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::oneshot::error::TryRecvError;
 
 /// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
 /// committed at a time, so that clients' writes get between them.
 const CHECKPOINT_WORK_MAX: usize = 768;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
+
+/// After several keep-alives at once, the next ones gather for so long: they have seconds to spare.
+const GATHERING_US: u64 = 10_000;
+/// The same when somebody waits for the answer in order to go on.
+const HURRIED_US: u64 = 1000;
+
+struct Gathering {
+    since_us: u64,
+    /// What was asked about last. Whoever renews it again so soon does that in a loop.
+    before: BTreeSet<i64>,
+    is_hurried: bool,
+}
+
+/// Questions that were asked together.
+struct Asked {
+    term: Term,
+    since_ms: u64,
+    /// Whoever is dropped hears "unknown".
+    replies: Vec<LeaseReply>,
+    answers: Option<Vec<Option<u64>>>,
+    barrier: Answer<Result<(), RequestError>>,
+}
 
 #[derive(Default)]
 pub struct Leases {
@@ -28,20 +54,50 @@ pub struct Leases {
     /// It was full, so the next one does not wait for a tick.
     has_backlog: bool,
     unasked: Vec<(LeaseQuestion, LeaseReply)>,
-    /// When each message left, and who waits for its answer. Whoever is dropped hears "unknown".
-    asked: BTreeMap<u64, (u64, Vec<LeaseReply>)>,
+    gathering: Option<Gathering>,
+    asked: BTreeMap<u64, Asked>,
 }
 
 impl Leases {
     pub fn ask(&mut self, question: LeaseQuestion, reply: LeaseReply) {
+        if let Some(it) = &mut self.gathering {
+            it.is_hurried = it.is_hurried || !question.renews || it.before.contains(&question.id);
+        }
         self.unasked.push((question, reply));
     }
 
     pub fn answered(&mut self, call: u64, answers: Vec<Option<u64>>) {
-        let (_, replies) = self.asked.remove(&call).unwrap_or_default();
-        for (reply, answer) in replies.into_iter().zip(answers) {
-            reply.send(answer);
+        if let Some(asked) = self.asked.get_mut(&call) {
+            asked.answers = Some(answers);
         }
+    }
+
+    /// Hands out the answers whose barrier has been passed.
+    pub fn settle(&mut self, term: Term) {
+        self.asked.retain(|_, asked| {
+            let Some(answers) = &asked.answers else {
+                return asked.term == term;
+            };
+            let passed = asked.barrier.try_recv();
+            if passed == Ok(Ok(())) && asked.term == term {
+                for (reply, answer) in asked.replies.drain(..).zip(answers) {
+                    reply.send(*answer);
+                }
+            }
+            passed == Err(TryRecvError::Empty)
+        });
+    }
+
+    pub fn due_us(&self) -> Option<u64> {
+        let it = self.gathering.as_ref()?;
+        Some(
+            it.since_us
+                + if it.is_hurried {
+                    HURRIED_US
+                } else {
+                    GATHERING_US
+                },
+        )
     }
 
     /// Another state has taken the place of ours.
@@ -91,50 +147,79 @@ impl Core {
         self.leases.timers.as_mut()
     }
 
-    pub(super) fn answer_lease(&mut self, term: Term, question: LeaseQuestion) -> Option<u64> {
-        let (now_ms, id) = (self.now_ms, LeaseId(question.id));
-        let timers = self.own_timers(term)?;
-        if question.renews {
-            timers.renew(id, now_ms)
-        } else {
-            timers.remaining_ms(id, now_ms)
-        }
+    pub(super) fn answer_leases(
+        &mut self,
+        term: Term,
+        questions: Vec<LeaseQuestion>,
+    ) -> Vec<Option<u64>> {
+        let (now_ms, mut timers) = (self.now_ms, self.own_timers(term));
+        let answer = |LeaseQuestion { id, renews }| {
+            if renews {
+                timers.as_mut()?.renew(LeaseId(id), now_ms)
+            } else {
+                timers.as_ref()?.remaining_ms(LeaseId(id), now_ms)
+            }
+        };
+        questions.into_iter().map(answer).collect()
     }
 
-    /// Answers the questions of this turn, or sends them to the leader.
+    /// Asks the questions that have gathered, when a round of reads can begin with them.
     pub(super) fn flush_leases(&mut self) {
-        let (term, mut unasked) = (self.raft.term(), std::mem::take(&mut self.leases.unasked));
-        if self.leads() {
-            for (question, reply) in unasked {
-                reply.send(self.answer_lease(term, question));
-            }
-            if self.leases.has_backlog {
-                self.checkpoint_leases();
-            }
+        if self.leads() && self.leases.has_backlog {
+            self.checkpoint_leases();
+        }
+        let (leases, now_us) = (&mut self.leases, self.now_us);
+        if leases.due_us().is_some_and(|due_us| now_us < due_us) {
             return;
         }
+        leases.gathering = None;
+        if !self.reads.has_room() {
+            return;
+        }
+        let mut unasked = std::mem::take(&mut leases.unasked);
+        leases.gathering = (unasked.len() > 1).then(|| Gathering {
+            since_us: now_us,
+            before: unasked.iter().map(|(question, _)| question.id).collect(),
+            is_hurried: false,
+        });
         while let Some(leader) = self.raft.leader().filter(|_| !unasked.is_empty()) {
             let count = unasked.len().min(MESSAGE_QUESTIONS_MAX);
             let (questions, replies) = unasked.drain(..count).unzip();
-            self.next_own += 1;
-            let call = self.next_own;
-            self.leases.asked.insert(call, (self.now_ms, replies));
-            self.send(
-                leader.0,
-                PeerMessage::Leases {
-                    term,
-                    call,
-                    questions,
-                },
-            );
+            self.ask_leader(leader.0, questions, replies);
         }
+    }
+
+    fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
+        let (term, (passed, barrier)) = (self.raft.term(), Reply::channel());
+        self.reads.add(passed, self.now_ms);
+        self.next_own += 1;
+        let call = self.next_own;
+        let answers = if self.leads() {
+            Some(self.answer_leases(term, questions))
+        } else {
+            let message = PeerMessage::Leases {
+                term,
+                call,
+                questions,
+            };
+            self.send(leader, message);
+            None
+        };
+        let asked = Asked {
+            term,
+            since_ms: self.now_ms,
+            replies,
+            answers,
+            barrier,
+        };
+        self.leases.asked.insert(call, asked);
     }
 
     pub(super) fn tick_leases(&mut self) {
         let oldest_ms = self.now_ms.saturating_sub(self.config.election_ms);
         self.leases
             .asked
-            .retain(|_, (asked_ms, _)| *asked_ms >= oldest_ms);
+            .retain(|_, asked| asked.since_ms >= oldest_ms);
         self.follow_leases();
         self.checkpoint_leases();
     }

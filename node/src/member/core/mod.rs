@@ -7,6 +7,7 @@
 //! Reading order: `input` and `effects`; `proposals`, `reads`, `calls`, `backlog` are who and what
 //! waits; the rest is what is done about it.
 
+mod announcing;
 mod apply;
 mod backlog;
 mod batching;
@@ -34,6 +35,7 @@ mod views;
 
 use crate::config::Comparing;
 use crate::kv::{self, Member};
+use crate::member::core::announcing::Announcing;
 use crate::member::core::backlog::{Backlog, Retained};
 use crate::member::core::batching::Batching;
 use crate::member::core::calls::Calls;
@@ -111,6 +113,8 @@ pub struct Core {
     effects: Effects,
     counts: Counts,
     now_ms: u64,
+    /// The same time, finer.
+    now_us: u64,
     /// What the machine takes for the time, ms since 1970: for what is proposed, and for nothing
     /// that is decided here.
     unix_ms: u64,
@@ -124,6 +128,7 @@ pub struct Core {
     proposals: Proposals,
     forwarded: Forwarded,
     batching: Batching,
+    announcing: Announcing,
     /// The leader of this term takes nothing from us: it hands over, or has stepped down and we
     /// have not heard of its successor. It is asked again after a tick, not as fast as it refuses.
     refused_in: Option<Term>,
@@ -148,7 +153,7 @@ pub struct Core {
     /// This member's removal has been applied, or most of the others say so.
     removed: bool,
     /// It has been a voter in this start.
-    has_voted: bool,
+    was_voter: bool,
     /// What peers that were dialled say against this member.
     refusals: BTreeMap<u64, Said>,
     verdict: Verdict,
@@ -195,6 +200,7 @@ impl Core {
             proposals: Proposals::default(),
             forwarded: Forwarded::default(),
             batching: Batching::default(),
+            announcing: Announcing::default(),
             refused_in: None,
             reads,
             calls: Calls::new(first),
@@ -209,11 +215,12 @@ impl Core {
             members,
             connected: BTreeMap::new(),
             now_ms: 0,
+            now_us: 0,
             unix_ms: 0,
             leaderless_since_ms: Some(0),
             leader_since_ms: 0,
             removed: false,
-            has_voted: false,
+            was_voter: false,
             refusals: BTreeMap::new(),
             verdict: Verdict::TakePart,
             disbelieved: None,
@@ -224,7 +231,7 @@ impl Core {
             repair: None,
             healing: None,
         };
-        core.has_voted = core.votes();
+        core.was_voter = core.votes();
         core.repair = core.raft.is_repairing().then(Repairing::default);
         let status = core.raft.status();
         core.retained = Retained::since(status.first, status.applied);
@@ -288,34 +295,21 @@ impl Core {
                 counter,
                 command,
                 reply,
-            } => {
-                if self.stopping {
-                    reply.send(Err(RequestError::Stopped));
-                } else if self.repair.is_some() {
-                    reply.send(Err(RequestError::Repairing));
-                } else if self.is_cut_off() {
-                    reply.send(Err(RequestError::Doubted));
-                } else if self.is_overloaded() {
-                    reply.send(Err(RequestError::TooManyRequests));
-                } else {
+            } => match self.check_serves(self.is_overloaded()) {
+                Ok(()) => {
                     let waiter = Waiter::Client(reply);
                     self.proposals.add(counter, command, waiter, self.now_ms);
                 }
-            }
-            Input::Read { reply } => {
-                if self.stopping {
-                    reply.send(Err(RequestError::Stopped));
-                } else if self.repair.is_some() {
-                    reply.send(Err(RequestError::Repairing));
-                } else if self.is_cut_off() {
-                    reply.send(Err(RequestError::Doubted));
-                } else if self.reads.len() >= READS_MAX {
-                    reply.send(Err(RequestError::TooManyRequests));
-                } else {
-                    self.reads.add(reply, self.now_ms);
-                }
-            }
-            Input::Lease { question, reply } => self.leases.ask(question, reply),
+                Err(error) => reply.send(Err(error)),
+            },
+            Input::Read { reply } => match self.check_serves(self.reads.len() >= READS_MAX) {
+                Ok(()) => self.reads.add(reply, self.now_ms),
+                Err(error) => reply.send(Err(error)),
+            },
+            Input::Lease { question, reply } => match self.check_serves(false) {
+                Ok(()) => self.leases.ask(question, reply),
+                Err(_) => reply.send(None),
+            },
             Input::Admin(call) => self.admin(call),
             Input::Messages { from, messages } => {
                 self.counts.received += messages.len() as u64;
@@ -348,6 +342,20 @@ impl Core {
         self.raft.snapshot_sent(to, outcome, &mut self.out);
     }
 
+    fn check_serves(&self, is_full: bool) -> Result<(), RequestError> {
+        if self.stopping {
+            Err(RequestError::Stopped)
+        } else if self.repair.is_some() {
+            Err(RequestError::Repairing)
+        } else if self.is_cut_off() {
+            Err(RequestError::Doubted)
+        } else if is_full {
+            Err(RequestError::TooManyRequests)
+        } else {
+            Ok(())
+        }
+    }
+
     fn is_overloaded(&self) -> bool {
         self.proposals.len() >= PROPOSALS_MAX
             || self.to_apply.is_long()
@@ -374,15 +382,13 @@ impl Core {
             PeerMessage::CallReply { call, outcome } => self.call_reply(from, call, outcome),
             PeerMessage::Ping { sent_ns } => self.send(from, PeerMessage::Pong { sent_ns }),
             PeerMessage::Pong { .. } => {}
+            PeerMessage::Watched => self.tell_commits_at_once(from, 2 * self.config.election_ms),
             PeerMessage::Leases {
                 term,
                 call,
                 questions,
             } => {
-                let answers = questions
-                    .into_iter()
-                    .map(|it| self.answer_lease(term, it))
-                    .collect();
+                let answers = self.answer_leases(term, questions);
                 self.send(from, PeerMessage::LeasesReply { call, answers });
             }
             PeerMessage::LeasesReply { call, answers } => self.leases.answered(call, answers),
@@ -404,11 +410,14 @@ impl Core {
     }
 
     /// Says something to every peer that hears us, so that both ends notice a connection that is
-    /// gone.
-    pub fn ping(&mut self, sent_ns: u64) {
+    /// gone. The leader also hears whether clients watch here.
+    pub fn ping(&mut self, sent_ns: u64, is_watched: bool) {
         let pings = self.connected.keys();
         let pings = pings.map(|peer| (*peer, PeerMessage::Ping { sent_ns }));
         self.effects.send.extend(pings);
+        if let Some(leader) = self.raft.leader().filter(|_| is_watched && !self.leads()) {
+            self.send(leader.0, PeerMessage::Watched);
+        }
     }
 
     pub fn not_sent(&mut self, to: u64, message: PeerMessage) {
@@ -442,8 +451,18 @@ impl Core {
     }
 
     /// Moves the clock; [`Core::tick`] is separate, since time passes between ticks too.
-    pub fn set_now(&mut self, now_ms: u64) {
-        self.now_ms = now_ms;
+    pub fn set_now_us(&mut self, now_us: u64) {
+        (self.now_us, self.now_ms) = (now_us, now_us / 1000);
+    }
+
+    /// When a turn is wanted although nothing has arrived, apart from ticks.
+    pub fn due_us(&self) -> Option<u64> {
+        let due = [
+            self.batching.due_us(),
+            self.announcing.due_us(),
+            self.leases.due_us(),
+        ];
+        due.into_iter().flatten().min()
     }
 
     /// What the machine takes for the time, ms since 1970.
@@ -524,6 +543,8 @@ impl Core {
             self.refuse_forwarded();
             self.forward_unsent();
         }
+        self.end_confirmed_rounds();
+        self.flush_leases();
         if let Some(round) = self.reads.next_round() {
             match self.raft.read(round, &mut self.out) {
                 Ok(()) => {
@@ -534,7 +555,6 @@ impl Core {
             }
         }
         self.advance_calls();
-        self.flush_leases();
     }
 
     pub fn fail_all(&mut self, error: &RequestError) {

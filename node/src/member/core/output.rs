@@ -48,6 +48,23 @@ impl Core {
                 .push((envelope.to.0, PeerMessage::Raft(envelope)));
         }
         self.to_apply.extend(apply);
+        self.end_rounds(reads);
+        self.effects.snapshots.extend(snapshots);
+        for notice in notices {
+            self.notice(&notice);
+        }
+        some
+    }
+
+    /// Makes room for the next round in this very turn. One that was refused is repeated in a later
+    /// turn, and not as fast as it is refused.
+    pub(super) fn end_confirmed_rounds(&mut self) {
+        let is_confirmed = |it: &mut ReadFloor| it.outcome != ReadOutcome::Dropped;
+        let confirmed = self.out.reads.extract_if(.., is_confirmed).collect();
+        self.end_rounds(confirmed);
+    }
+
+    fn end_rounds(&mut self, reads: Vec<ReadFloor>) {
         let applied = self.applied().index;
         for ReadFloor { read, outcome } in reads {
             match outcome {
@@ -62,14 +79,13 @@ impl Core {
                 }
             }
         }
-        self.effects.snapshots.extend(snapshots);
-        for notice in notices {
-            self.notice(&notice);
-        }
-        some
     }
 
     pub fn take_effects(&mut self) -> Effects {
+        self.leases.settle(self.raft.term());
+        let is_in_a_run = self.leads() && self.batching.is_in_a_run(self.now_us);
+        self.announcing
+            .sift(&mut self.effects.send, is_in_a_run, self.now_us);
         if self.is_cut_off() {
             for (_, message) in std::mem::take(&mut self.effects.send) {
                 self.take_back(message);
@@ -111,7 +127,7 @@ impl Core {
             }
             Notice::MembershipChanged { index, rolled_back } => {
                 tracing::info!(%index, rolled_back, "membership in force");
-                self.has_voted |= self.votes();
+                self.was_voter |= self.votes();
                 self.effects.peers_changed = true;
             }
             Notice::LogCut { from } => tracing::info!(%from, "conflicting end of the log cut"),

@@ -94,7 +94,7 @@ impl Core {
                 RoleKind::Follower if learner => Role::Learner,
                 RoleKind::Follower => Role::Follower,
             },
-            is_standby: learner && !self.has_voted && self.members.iter().any(is_listed_so),
+            is_standby: learner && !self.was_voter && self.members.iter().any(is_listed_so),
             commit: status.commit.0,
             applied: self.applied().index.0,
             durable: status.durable.0,

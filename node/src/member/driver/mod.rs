@@ -96,6 +96,8 @@ pub struct Driver {
     next_ping_ms: u64,
     next_tick_ns: u64,
     tick_ns: u64,
+    /// When the member's own thread wakes by itself.
+    owner_due_ns: u64,
     /// Leadership was handed over because of the disk, and that has not recovered since.
     trouble_handled: bool,
     /// When the log was last seen to wait for room on the disk.
@@ -143,6 +145,7 @@ impl Driver {
             peers_changed: false,
             next_tick_ns: now_ns + tick_ns,
             tick_ns,
+            owner_due_ns: 0,
             trouble_handled: false,
             lacked_room_ms: 0,
             removed_since_ms: None,
@@ -185,9 +188,18 @@ impl Driver {
         }
     }
 
-    fn until_tick(&self) -> Duration {
+    /// How long until the next tick, or what the core awaits before it. Zero also when the
+    /// member's own thread would sleep past that.
+    fn rest(&mut self) -> Duration {
+        let core_ns = self.core.due_us().map_or(u64::MAX, |us| us * 1000);
+        let due_ns = core_ns.min(self.next_tick_ns);
+        if self.runner == Runner::Owner {
+            self.owner_due_ns = due_ns;
+        } else if due_ns < self.owner_due_ns {
+            return Duration::ZERO;
+        }
         let now_ns = self.time.at(self.shared.clock.monotonic_ns());
-        Duration::from_nanos(self.next_tick_ns.saturating_sub(now_ns))
+        Duration::from_nanos(due_ns.saturating_sub(now_ns))
     }
 
     /// Takes what has arrived, and carries out what follows from it. Returns whether there is more
@@ -200,7 +212,7 @@ impl Driver {
             let stood_ms = stood_ns / 1_000_000;
             tracing::warn!(stood_ms, "this process did not run for a while");
         }
-        self.core.set_now(now_ns / 1_000_000);
+        self.core.set_now_us(now_ns / 1000);
         self.core.set_unix_ms(self.shared.clock.unix_ms());
         if !batch.is_empty() {
             self.metrics.replica.inbox_batch.observe(batch.len() as f64);
@@ -443,7 +455,7 @@ impl Turning for Driver {
         if more || self.repair_ends {
             return Ok(Duration::ZERO);
         }
-        Ok(self.until_tick())
+        Ok(self.rest())
     }
 
     fn end(&mut self, ended: &Ended) {

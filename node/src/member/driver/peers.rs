@@ -8,6 +8,7 @@ use crate::peer::PeerMessage;
 use crate::transport::Sent;
 use quorate_raft::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 /// Bytes after which frames for a peer leave without waiting for what else is said to it: one that
 /// was away is told megabytes at once, and they would be held twice.
@@ -36,7 +37,8 @@ impl Driver {
         }
         self.next_ping_ms = self.core.now_ms() + self.core.config().election_ms / 2;
         let sent_ns = self.shared.clock.monotonic_ns();
-        self.core.ping(sent_ns);
+        let is_watched = self.shared.is_watched.load(Ordering::Relaxed);
+        self.core.ping(sent_ns, is_watched);
     }
 
     pub(super) fn send(&mut self, messages: Vec<(u64, PeerMessage)>) {

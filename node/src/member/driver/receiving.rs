@@ -30,7 +30,7 @@ pub struct Receiving {
     receiver: SnapshotReceiver,
     began_ns: u64,
     /// Is told how long it took until all was here and verified.
-    pub save_seconds: Option<Histogram>,
+    save_seconds: Histogram,
 }
 
 impl Receiving {
@@ -42,13 +42,14 @@ impl Receiving {
         offer: SnapshotOffer,
         turn: SnapshotTurn,
         beat: Beat<'_>,
+        save_seconds: Histogram,
     ) -> Result<Self, TransferError> {
         let receiver = SnapshotReceiver::begin(disk, HISTORY_DIR, &offer.manifest, beat)
             .map_err(TransferError::snapshot)?;
         check_position(&offer.meta, receiver.meta(), &receiver.mark())?;
         Ok(Self {
             began_ns: shared.clock.monotonic_ns(),
-            save_seconds: None,
+            save_seconds,
             shared,
             from,
             offer,
@@ -97,7 +98,7 @@ impl IncomingSnapshot for Receiving {
             began_ns,
             save_seconds,
         } = *self;
-        save_seconds.inspect(|it| it.observe(shared.clock.seconds_since(began_ns)));
+        save_seconds.observe(shared.clock.seconds_since(began_ns));
         let SnapshotOffer { term, meta, .. } = offer;
         let snapshot = ReceivedSnapshot {
             from,

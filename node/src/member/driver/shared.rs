@@ -9,7 +9,7 @@ use crate::member::driver::volume::Volume;
 use crate::member::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::Notify;
 
 /// The way in, and what is shown to everybody.
@@ -18,6 +18,7 @@ pub struct Shared {
     pub status: ArcSwap<MemberStatus>,
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
+    pub is_watched: AtomicBool,
     /// Random, new at every start: tells our requests from those of an earlier life.
     pub boot_nonce: u64,
     pub next_request: AtomicU64,

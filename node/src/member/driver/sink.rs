@@ -276,8 +276,8 @@ impl Sink for PeerSink {
             clock,
             storage.snapshot_sync_seconds.clone(),
         ));
-        let mut receiving = Receiving::begin(shared, disk, from, offer, turn, beat)?;
-        receiving.save_seconds = Some(storage.snapshot_save_seconds.clone());
+        let save_seconds = storage.snapshot_save_seconds.clone();
+        let receiving = Receiving::begin(shared, disk, from, offer, turn, beat, save_seconds)?;
         Ok(Box::new(receiving))
     }
 

@@ -55,6 +55,7 @@ impl Running {
             reader: ArcSwapOption::empty(),
             boot_nonce: dir.boot_nonce(),
             applied: Notify::new(),
+            is_watched: false.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),

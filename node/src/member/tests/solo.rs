@@ -93,6 +93,7 @@ impl Solo {
                 reader: ArcSwapOption::new(reader),
                 boot_nonce: 1,
                 applied: Notify::new(),
+                is_watched: false.into(),
                 next_request: AtomicU64::new(1),
                 request_bytes_max: REQUEST_BYTES_MAX,
                 clock: Arc::clone(&clock),

@@ -206,7 +206,7 @@ impl Hub {
                     .filter_map(|watcher| {
                         let Watcher { watch, next, .. } = &*self.watchers[&watcher];
                         let prev_kv = watch.prev_kv;
-                        ((*next)? <= revision && watch.wants(event)).then_some(Match {
+                        ((*next)? <= revision && watch.wants_found(event)).then_some(Match {
                             watcher,
                             event: at,
                             prev_kv,
@@ -218,7 +218,7 @@ impl Hub {
     }
 
     /// Hands a live watcher its events of one revision; without room it falls behind (G13).
-    pub fn deliver(&mut self, number: u64, revision: Revision, events: Vec<Arc<SharedEvent>>) {
+    pub fn deliver(&mut self, number: u64, revision: Revision, events: Arc<[Arc<SharedEvent>]>) {
         let Some(watcher) = self.watchers.get_mut(&number) else {
             return;
         };

@@ -44,9 +44,8 @@ impl Interests {
             .map(|(len, set)| (*len, set));
         sets.chain([(key.len(), &self.keys)])
             .flat_map(|(len, set)| {
-                let from = set.range((key.slice(..len), 0)..);
-                let wanted = &key[..len];
-                from.map_while(move |(prefix, watcher)| (prefix == wanted).then_some(*watcher))
+                let filed = set.range((key.slice(..len), 0)..=(key.slice(..len), u64::MAX));
+                filed.map(|(_, watcher)| *watcher)
             })
     }
 }

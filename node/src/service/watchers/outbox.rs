@@ -14,6 +14,8 @@ use std::task::Waker;
 const EVENT_BYTES_MAX: usize = 4 << 20;
 /// Responses that are handed out at once.
 const BATCH_BYTES: usize = 256 << 10;
+/// Room for as many responses as came last is kept, up to this.
+const USUAL_ITEMS_MAX: usize = 128;
 
 /// Stands for events that are read from the history when their turn has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +70,11 @@ impl Outbox {
 
     /// Some of the responses before the first replay.
     pub fn take(&mut self, exists: impl Fn(u64) -> bool) -> Vec<WatchResponse> {
-        let (mut responses, mut bytes) = (Vec::new(), 0);
+        if self.items.is_empty() {
+            return Vec::new();
+        }
+        let usual = self.items.len().clamp(16, USUAL_ITEMS_MAX);
+        let (mut responses, mut bytes) = (Vec::with_capacity(usual.min(self.items.len())), 0);
         let is_ready = |item: &mut Item| !matches!(item, Item::Replay(it) if exists(it.watcher));
         while (bytes < BATCH_BYTES || responses.is_empty())
             && let Some(item) = self.items.pop_front_if(is_ready)
@@ -80,7 +86,7 @@ impl Outbox {
         }
         self.held.shrink(bytes);
         if self.items.is_empty() {
-            self.items.shrink_to(16);
+            self.items.shrink_to(usual.next_power_of_two());
         }
         responses
     }

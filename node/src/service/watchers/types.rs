@@ -45,12 +45,23 @@ impl Watch {
     }
 
     pub(crate) fn wants(&self, event: &Event) -> bool {
-        let is_filtered = if event.is_deletion() {
+        !self.filters(event) && self.interval.contains(&event.kv.key)
+    }
+
+    /// The same for an event that the index has found it by: one key is not compared again.
+    pub(crate) fn wants_found(&self, event: &Event) -> bool {
+        match self.interval {
+            Interval::Key(_) => !self.filters(event),
+            _ => self.wants(event),
+        }
+    }
+
+    fn filters(&self, event: &Event) -> bool {
+        if event.is_deletion() {
             self.no_delete
         } else {
             self.no_put
-        };
-        !is_filtered && self.interval.contains(&event.kv.key)
+        }
     }
 }
 
@@ -75,7 +86,7 @@ pub enum News {
     /// Keys have changed.
     Events {
         /// Whole revisions, oldest first.
-        events: Vec<Arc<SharedEvent>>,
+        events: Arc<[Arc<SharedEvent>]>,
         /// As the watcher has asked.
         fragment: bool,
     },

@@ -54,6 +54,21 @@ fn raises_the_alarm(own: &[u8], others: [&[u8]; 2]) -> bool {
 }
 
 #[test]
+fn a_member_asks_again_until_the_answers_settle_it() {
+    for (is_equal, questions) in [(true, 0), (false, 2)] {
+        let mut asker = follower(b"a");
+        asker.tick();
+        asker.hear(asker.peers[0], PeerMessage::Compared { is_equal });
+        asker.take_sent();
+        let later_ms = asker.core.now_ms() + asker.core.config().election_ms;
+        asker.core.set_now_us(later_ms * 1000);
+        asker.tick();
+        let asked = said(&mut asker, |it| matches!(it, PeerMessage::Compare { .. }));
+        assert_eq!(asked.len(), questions);
+    }
+}
+
+#[test]
 fn only_a_member_that_is_outvoted_raises_the_alarm() {
     assert!(!raises_the_alarm(b"a", [b"a", b"a"]));
     assert!(!raises_the_alarm(b"a", [b"a", b"b"]));

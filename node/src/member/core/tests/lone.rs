@@ -121,7 +121,7 @@ impl Lone {
     /// A tick, and its turn.
     pub fn tick(&mut self) {
         let now_ms = self.core.now_ms + self.core.config.tick_ms;
-        self.core.set_now(now_ms);
+        self.core.set_now_us(now_ms * 1000);
         self.core.tick();
         self.turn();
     }

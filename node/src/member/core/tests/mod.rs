@@ -5,6 +5,7 @@ mod comparison;
 mod history;
 mod limits;
 pub mod lone;
+mod messages;
 mod refusals;
 mod views;
 

@@ -7,6 +7,6 @@ fn a_member_that_knows_no_membership_yet_does_not_call_itself_a_learner() {
     let mut lone = Lone::of(3, 1 << 20);
     let config = raft_config(lone.core.id());
     lone.core.raft = quorate_raft::Node::new(config, Default::default()).unwrap();
-    (lone.core.members, lone.core.has_voted) = ([].into(), false);
+    (lone.core.members, lone.core.was_voter) = ([].into(), false);
     assert!(!lone.core.status().is_standby);
 }

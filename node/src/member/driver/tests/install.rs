@@ -208,6 +208,7 @@ pub fn running<T>(
         reader: ArcSwapOption::empty(),
         boot_nonce: 1,
         applied: Notify::new(),
+        is_watched: false.into(),
         next_request: AtomicU64::new(1),
         request_bytes_max: 1 << 20,
         clock: Arc::clone(&clock),
@@ -510,7 +511,7 @@ fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_o
     let mut driver = driver(&disk, &new);
     let (mut taken, mut tries) = (BTreeSet::new(), 0);
     for now_ms in (0..30_000).step_by(50) {
-        driver.core.set_now(now_ms);
+        driver.core.set_now_us(now_ms * 1000);
         driver.resume_transfers();
         driver.send_snapshot(SnapshotWanted {
             to: MemberId(77),
@@ -535,7 +536,7 @@ fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_o
     assert_eq!(taken.len(), 1, "{taken:?}");
     // Once nobody has needed it for a while, it holds nothing on the disk.
     for now_ms in [100_000, 200_000] {
-        driver.core.set_now(now_ms);
+        driver.core.set_now_us(now_ms * 1000);
         driver.resume_transfers();
     }
     for _ in 0..10_000 {
