@@ -6,6 +6,7 @@ use anyhow::Result;
 pub const ALL: &[Trial] = &[
     ("watch: 100,000 watchers of a key each", many_keys),
     ("watch: 1,000 watchers of one key", one_key),
+    ("watch: the same on ten streams", ten_streams),
     ("watch: one that reads nothing for a minute", stalled),
     ("watch: a million events replayed", replay),
     ("lease: keep-alives of 256 clients", keep_alive),
@@ -23,6 +24,13 @@ fn many_keys(stage: &Stage) -> Result<Vec<String>> {
 fn one_key(stage: &Stage) -> Result<Vec<String>> {
     let args = "--connections=100 --clients=1000 --watchers=1000 --rate=20 watch";
     watching(stage, args, 1_000.0)
+}
+
+/// The shape of etcd's own `benchmark watch`.
+fn ten_streams(stage: &Stage) -> Result<Vec<String>> {
+    let args = "--connections=10 --clients=10 --watchers=1000 --rate=100 watch";
+    let both = [measure(stage, ETCD, args)?, measure(stage, QUORATE, args)?];
+    Ok(compare(&both, None))
 }
 
 fn watching(stage: &Stage, args: &str, watchers: f64) -> Result<Vec<String>> {
