@@ -1,7 +1,7 @@
 //! In a run of writes, the news of a commit waits for the next message to the same follower.
 //!
 //! That spares the follower a wake-up for each write. It is told at once when somebody there waits
-//! for a write or watches, and after a few milliseconds in any case. To Raft this is a slow network.
+//! for a write or watches, and within milliseconds in any case. To Raft this is a slow network.
 
 use crate::member::core::batching::RUN_GAP_US;
 use crate::peer::PeerMessage;

@@ -14,7 +14,6 @@ use crate::member::types::RequestError;
 use crate::peer::{LeaseQuestion, PeerMessage};
 use quorate_raft::{EntryId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::sync::oneshot::error::TryRecvError;
 
 /// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
 /// committed at a time, so that clients' writes get between them.
@@ -84,7 +83,7 @@ impl Leases {
                     reply.send(*answer);
                 }
             }
-            passed == Err(TryRecvError::Empty)
+            passed.is_err()
         });
     }
 
