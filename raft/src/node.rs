@@ -157,7 +157,7 @@ impl Node {
         let common = &mut self.common;
         match (&mut self.role, common.leader()) {
             (Role::Leader(leader), _) => leader.local_read(common, read, out)?,
-            // Its question would vouch for a term that it may have forgotten to have left.
+            // Its question would confirm this term, and it may have forgotten a later vote.
             (Role::Follower, Some(_)) if common.repair.is_some() => {
                 return Err(ReadError::NoLeader);
             }

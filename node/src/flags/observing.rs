@@ -56,7 +56,7 @@ fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
     })
 }
 
-/// As in etcd, installations may pass such settings all the time; they are told that it is in vain.
+/// Installers pass these whether the feature is on or not, so they get a warning and no refusal.
 fn without_their_switch(raw: &Raw) -> Result<Vec<String>, UsageError> {
     let mut warnings = Vec::new();
     for (switch, flag) in [

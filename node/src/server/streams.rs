@@ -60,7 +60,7 @@ impl Streamed {
             Rpc::Observe => this.observe(only(&mut requests).await?),
             _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
         };
-        let ended = future::select(leader_lost.boxed(), stopped.boxed());
+        let ended = future::select(stopped.boxed(), leader_lost.boxed());
         Ok(unless(answers, ended.map(|it| it.factor_first().0)))
     }
 

@@ -12,7 +12,7 @@ use quorate_api::etcdserverpb::watch_create_request::FilterType;
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::mvccpb;
 
-/// What a response takes beside its events, about.
+/// Roughly the size of a response without its events.
 const HEAD_BYTES: usize = 48;
 
 pub(super) async fn carry_out(

@@ -48,7 +48,7 @@ impl Watch {
         !self.filters(event) && self.interval.contains(&event.kv.key)
     }
 
-    /// The same for an event that the index has found it by: one key is not compared again.
+    /// For a watcher that the index has found by this event: a single key matches already.
     pub(crate) fn wants_found(&self, event: &Event) -> bool {
         match self.interval {
             Interval::Key(_) => !self.filters(event),

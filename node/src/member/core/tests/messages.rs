@@ -44,7 +44,7 @@ fn confirm(lone: &mut Lone, term: u64, read: ReadId) {
 }
 
 #[test]
-fn a_read_that_comes_during_a_round_begins_with_the_end_of_that_round() {
+fn a_read_that_comes_during_a_round_begins_when_that_ends() {
     let mut lone = follower();
     let _first = read(&mut lone);
     let round = asked_round(&mut lone).unwrap();
@@ -111,7 +111,7 @@ fn write(lone: &mut Lone) -> Vec<u64> {
 }
 
 #[test]
-fn in_a_run_of_writes_only_who_is_watched_hears_of_each_commit_at_once() {
+fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
     let mut lone = Lone::elected();
     let peers = lone.peers.clone();
     acknowledge(&mut lone);

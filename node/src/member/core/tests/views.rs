@@ -3,7 +3,7 @@
 use super::lone::{Lone, raft_config};
 
 #[test]
-fn a_member_that_knows_no_membership_yet_does_not_call_itself_a_learner() {
+fn a_member_without_a_membership_does_not_call_itself_a_learner() {
     let mut lone = Lone::of(3, 1 << 20);
     let config = raft_config(lone.core.id());
     lone.core.raft = quorate_raft::Node::new(config, Default::default()).unwrap();
