@@ -6,6 +6,7 @@ use quorate_api::etcdserverpb::SnapshotRequest;
 use quorate_node::snapshot::{BUMP_MAX, Snapshot, Summary};
 use quorate_node::{NodeConfig, flags};
 use serde_json::json;
+use sha2::{Digest, Sha256};
 use std::error::Error;
 use std::fs::File;
 use std::io::Write;
@@ -152,7 +153,9 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     let (mut stream, _channel) = client.open("not saved", open).await?;
     let broken = |status| client.refusal("not saved", &status);
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
-    let mut unsynced_bytes = 0;
+    // The last piece is the digest of the others. Checked as they come: reading gigabytes once
+    // more would take a core from a member on this machine.
+    let (mut digest, mut last, mut unsynced_bytes) = (Sha256::new(), Default::default(), 0);
     loop {
         let piece = tokio::select! {
             piece = stream.message() => piece.map_err(broken)?,
@@ -161,13 +164,16 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
         let Some(piece) = piece else { break };
         part.write_all(&piece.blob)?;
         unsynced_bytes += piece.blob.len();
+        digest.update(std::mem::replace(&mut last, piece.blob));
         if unsynced_bytes >= UNSYNCED_BYTES_MAX {
             part.as_file().sync_data()?;
             unsynced_bytes = 0;
         }
     }
+    if last != digest.finalize()[..] {
+        return Err("not saved: what has arrived does not match its checksum; try again".into());
+    }
     part.as_file().sync_all()?;
-    Snapshot::open(part.path(), true)?;
     let saved = part.persist(&file)?;
     File::open(dir)?.sync_all()?;
     Ok(saved.metadata()?.len())
