@@ -108,7 +108,7 @@ impl Leases {
 
     /// Moves a key to a lease; 0 is none.
     pub(super) fn attach(&mut self, key: &[u8], id: LeaseId) {
-        if self.by_key.get(key).copied().unwrap_or_default() == id {
+        if id != LeaseId(0) && self.by_key.get(key) == Some(&id) {
             return;
         }
         if let Some((key, before)) = self.by_key.remove_entry(key) {
@@ -123,6 +123,9 @@ impl Leases {
     }
 
     pub(super) fn detach(&mut self, interval: &Interval) {
+        if let Interval::Key(key) = interval {
+            return self.attach(key, LeaseId(0));
+        }
         let keys = self
             .by_key
             .range::<Bytes, _>(interval.start()..)

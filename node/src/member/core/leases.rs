@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
 /// committed at a time, so that clients' writes get between them.
 const CHECKPOINT_WORK_MAX: usize = 768;
+const AWAY_TICKS: u32 = 4;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
 /// After several keep-alives at once, the next ones gather for so long: they have seconds to spare.
@@ -164,7 +165,7 @@ impl Core {
 
     /// Asks the questions that have gathered, when a round of reads can begin with them.
     pub(super) fn flush_leases(&mut self) {
-        if self.leads() && self.leases.has_backlog {
+        if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
         }
         let (leases, now_us) = (&mut self.leases, self.now_us);
@@ -186,6 +187,17 @@ impl Core {
             let (questions, replies) = unasked.drain(..count).unzip();
             self.ask_leader(leader.0, questions, replies);
         }
+    }
+
+    /// Whether those who answer have the last checkpoint. A quorum alone would leave the slowest
+    /// behind, and with it the writes of its clients. A tick does not wait for this.
+    fn all_keep_up(&self) -> bool {
+        let peers = self.raft.status().peers;
+        peers.iter().all(|peer| {
+            let is_away = peer.silent_ticks.is_none_or(|it| it > AWAY_TICKS);
+            let is_excused = is_away || peer.snapshotting || peer.repairing;
+            is_excused || peer.matched >= self.leases.proposed.index
+        })
     }
 
     fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
