@@ -60,11 +60,12 @@ impl Handle {
             });
         }
         let (reply, answer) = Reply::channel();
-        self.request(Input::Propose {
+        let input = Input::Propose {
             counter: request.counter,
             command,
             reply,
-        })?;
+        };
+        self.request(input, Urgency::Now)?;
         answer.await.unwrap_or(Err(RequestError::Stopped))
     }
 
@@ -72,12 +73,7 @@ impl Handle {
     /// (ReadIndex, batched). A read of [`Handle::reader`] afterwards is linearizable.
     pub async fn read_barrier(&self) -> Result<(), RequestError> {
         let (reply, answer) = Reply::channel();
-        let pushed = self.shared.turns.request(
-            Event::Input(Input::Read { reply }),
-            INBOX_REQUESTS_MAX,
-            Urgency::Later,
-        );
-        taken(pushed)?;
+        self.request(Input::Read { reply }, Urgency::Later)?;
         answer.await.unwrap_or(Err(RequestError::Stopped))
     }
 
@@ -85,10 +81,7 @@ impl Handle {
     /// [`Handle::read_barrier`] too. `None`: it cannot say, or a renewal must go through the log.
     pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
         let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
-        let event = Event::Input(Input::Lease { question, reply });
-        let turns = &self.shared.turns;
-        turns
-            .request(event, INBOX_REQUESTS_MAX, Urgency::Later)
+        self.request(Input::Lease { question, reply }, Urgency::Later)
             .ok()?;
         answer.await.ok()?
     }
@@ -191,26 +184,18 @@ impl Handle {
         call: impl FnOnce(AdminReply<T>) -> AdminCall,
     ) -> Result<T, AdminError> {
         let (reply, answer) = Reply::channel();
-        self.request(Input::Admin(call(reply)))?;
+        self.request(Input::Admin(call(reply)), Urgency::Now)?;
         answer
             .await
             .unwrap_or(Err(AdminError::Request(RequestError::Stopped)))
     }
 
-    fn request(&self, input: Input) -> Result<(), RequestError> {
-        let event = Event::Input(input);
-        taken(
-            self.shared
-                .turns
-                .request(event, INBOX_REQUESTS_MAX, Urgency::Now),
-        )
-    }
-}
-
-fn taken(pushed: Result<(), Refused>) -> Result<(), RequestError> {
-    match pushed {
-        Ok(()) => Ok(()),
-        Err(Refused::Full) => Err(RequestError::TooManyRequests),
-        Err(Refused::Closed) => Err(RequestError::Stopped),
+    fn request(&self, input: Input, urgency: Urgency) -> Result<(), RequestError> {
+        let (turns, event) = (&self.shared.turns, Event::Input(input));
+        let taken = turns.request(event, INBOX_REQUESTS_MAX, urgency);
+        taken.map_err(|refused| match refused {
+            Refused::Full => RequestError::TooManyRequests,
+            Refused::Closed => RequestError::Stopped,
+        })
     }
 }

@@ -28,6 +28,9 @@ const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const CONTENT_TYPE_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
+/// Only one in so many short messages of a stream asks whether the client has room: that wakes it.
+const UNASKED_SENDS_MAX: usize = 8;
+
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)
@@ -217,6 +220,7 @@ async fn streamed(
     let Ok(mut stream) = respond.send_response(head(), false) else {
         return Ok(Code::Cancelled);
     };
+    let mut turns = (0..UNASKED_SENDS_MAX).cycle();
     let status = loop {
         let frames = match while_open(&mut stream, answers.try_next()).await {
             Some(Ok(Some(frames))) => frames,
@@ -229,10 +233,12 @@ async fn streamed(
             .counters
             .sent
             .inc_by(messages(&frames).count() as u64);
-        if send_patiently(&mut stream, connection.count(frames))
-            .await
-            .is_err()
-        {
+        let sent = if frames.len() <= SMALL_BYTES / UNASKED_SENDS_MAX && turns.next() != Some(0) {
+            stream.send_data(frames, false)
+        } else {
+            send_patiently(&mut stream, connection.count(frames)).await
+        };
+        if sent.is_err() {
             failures("send").inspect(|it| it.inc());
             return Ok(Code::Cancelled);
         }

@@ -92,17 +92,26 @@ impl Streamed {
         Ok(stream::select(when_woken(failures.boxed()), answers).boxed())
     }
 
+    /// Those that have come together are renewed together.
     fn keep_alive(self: Arc<Self>, requests: Requests) -> Answers {
-        let renewals = when_woken(requests).map(move |message| {
-            let (this, request) = (Arc::clone(&self), message.and_then(decode));
-            async move {
-                let pb::LeaseKeepAliveRequest { id } = request?;
-                let (revision, ttl) = this.call().keep_alive(LeaseId(id)).await?;
-                let (header, ttl) = (this.header(revision), ttl.unwrap_or(0).cast_signed());
-                encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
+        let batches = stream::unfold((self, requests.fuse()), |(this, mut requests)| async {
+            let mut messages = vec![requests.next().await?];
+            while messages.len() < KEEP_ALIVES_MAX
+                && let Some(Some(message)) = future::poll_immediate(requests.next()).await
+            {
+                messages.push(message);
             }
+            let answers = future::join_all(messages.into_iter().map(|it| this.renew(it))).await;
+            Some((stream::iter(answers), (this, requests)))
         });
-        renewals.buffered(KEEP_ALIVES_MAX).boxed()
+        batches.flatten().boxed()
+    }
+
+    async fn renew(&self, message: Result<Bytes, Status>) -> Result<Bytes, Status> {
+        let pb::LeaseKeepAliveRequest { id } = decode(message?)?;
+        let (revision, ttl) = self.call().keep_alive(LeaseId(id)).await?;
+        let (header, ttl) = (self.header(revision), ttl.unwrap_or(0).cast_signed());
+        encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
     }
 
     fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Answers, Status> {

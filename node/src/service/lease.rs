@@ -77,7 +77,8 @@ impl Call<'_> {
         if let Some(ttl_ms) = renewed {
             return Ok((revision, Some(ttl_ms / 1000)));
         }
-        match propose(self.client, Op::Lease(LeaseOp::Renew(id))).await {
+        // Boxed: it is rare, and every keep-alive would carry room for it.
+        match Box::pin(propose(self.client, Op::Lease(LeaseOp::Renew(id)))).await {
             Ok((_, Response::Lease { ttl, .. })) => Ok((revision, Some(ttl))),
             Ok((_, other)) => Err(mismatch(&other)),
             Err(error) if error == errors::LEASE_NOT_FOUND => Ok((revision, None)),
