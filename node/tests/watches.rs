@@ -148,6 +148,36 @@ async fn g13_a_watcher_that_reads_nothing_delays_nobody_and_misses_nothing() {
 }
 
 #[tokio::test]
+async fn a_crowd_gets_every_revision_once_and_in_order_also_before_a_large_deletion() {
+    const CROWD: usize = 300;
+    let lone = Lone::new().await;
+    let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();
+    for some in keys.chunks(500) {
+        join_all(some.iter().map(|key| lone.put(key, 0, 0))).await;
+    }
+    let one_key = || pb::WatchCreateRequest {
+        key: "a".into(),
+        ..Default::default()
+    };
+    let mut watching = Watching::open(&lone, one_key()).await;
+    for _ in 1..CROWD {
+        watching.ask(RequestUnion::CreateRequest(one_key())).await;
+    }
+    join_all((0..100).map(|_| lone.put("a", 0, 0))).await;
+    delete_all(&lone).await;
+    let (mut told, mut responses) = (vec![Vec::new(); CROWD], 0);
+    while told.iter().any(|revisions| revisions.len() < 101) {
+        let response = next(&mut watching.responses).await;
+        let pairs = response.events.into_iter().filter_map(|event| event.kv);
+        told[response.watch_id as usize].extend(pairs.map(|kv| kv.mod_revision));
+        responses += 1;
+    }
+    let expected = Vec::from_iter(5002..=5102);
+    assert!(told.iter().all(|revisions| *revisions == expected));
+    assert!(responses < CROWD * 101, "no two revisions came together");
+}
+
+#[tokio::test]
 async fn g03_a_large_response_comes_in_marked_fragments_if_the_watcher_allows() {
     let lone = Lone::new().await;
     join_all(["a", "b", "c"].map(|key| lone.put(key, 900 << 10, 0))).await;

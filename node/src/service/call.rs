@@ -33,6 +33,8 @@ const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 /// Snapshots that clients fetch at once: each keeps compaction from freeing its segments.
 const SNAPSHOTS_MAX: usize = 4;
 
+const WATCH_CROWD: usize = 256;
+
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Which life of the cluster this node is told to take part in; 0: that of its directory.
@@ -47,6 +49,8 @@ pub struct Config {
     pub unsent_bytes_max: usize,
     /// Usually [`WATCHING_BYTES_MAX`]; small in tests.
     pub watching_bytes_max: usize,
+    /// So many watchers of one key are a crowd; few in tests.
+    pub watch_crowd: usize,
     pub election_ms: u64,
     pub bcrypt_cost: u32,
     pub token_ttl_ms: u64,
@@ -69,6 +73,7 @@ impl Config {
             received_bytes_max: RECEIVED_BYTES_MAX,
             unsent_bytes_max: UNSENT_BYTES_MAX,
             watching_bytes_max: WATCHING_BYTES_MAX,
+            watch_crowd: WATCH_CROWD,
             election_ms: node.election_ms,
             bcrypt_cost: node.bcrypt_cost,
             token_ttl_ms: node.token_ttl_ms,

@@ -1,15 +1,19 @@
 //! The thread that reads each new revision once and hands its events to the live watchers. It runs
 //! while there are streams, and keeps their time as well.
 //!
-//! Whatever it cannot do cheaply, it leaves to the watchers concerned: they fall behind.
+//! Whatever it cannot do cheaply, it leaves to the watchers concerned: they fall behind. A crowd of
+//! watchers is told at the pace at which clients can listen: what happens meanwhile shares the next
+//! response.
 
 use super::call::Service;
 use super::errors::{self, Status};
 use super::watchers::hub::Match;
 use super::watchers::types::SharedEvent;
-use crate::env::threads::wait_for;
+use crate::env::threads::{sleep, wait_for};
 use crate::kv::{self, Cursor, Event, Interval, Reader, Revision, Write};
 use bytes::Bytes;
+use quorate_raft::mark;
+use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +23,11 @@ const TICK_MS: u64 = 50;
 const BATCH_REVISIONS: usize = 64;
 /// A larger deletion is not turned into events for everybody.
 const DELETED_KEYS_MAX: u64 = 4096;
+/// No further revision joins a response of this size.
+const PARCEL_BYTES: usize = 64 << 10;
+/// About what a client needs to take a response, and the longest pause for that.
+const RESPONSE_US: u64 = 10;
+const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
 
 pub struct Dispatcher {
@@ -45,11 +54,16 @@ impl Dispatcher {
     pub fn run(mut self) {
         loop {
             let serves = self.follow_state();
-            let has_more = serves.is_ok() && self.dispatch_batch();
+            let mut parcel = Parcel::default();
+            let has_more = serves.is_ok() && self.dispatch_batch(&mut parcel);
             if !self.finish_batch(&serves) {
                 return;
             }
             if !has_more {
+                if parcel.crowd > 0 {
+                    let pause_us = (parcel.crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
+                    sleep(Duration::from_micros(pause_us));
+                }
                 let mut applied = pin!(self.service.handle.applied().notified());
                 wait_for(&mut applied, Duration::from_millis(TICK_MS));
             }
@@ -85,18 +99,19 @@ impl Dispatcher {
     }
 
     /// Returns whether more revisions may wait.
-    fn dispatch_batch(&mut self) -> bool {
+    fn dispatch_batch(&mut self, parcel: &mut Parcel) -> bool {
         let Some((reader, cursor)) = &mut self.source else {
             return false;
         };
         let mut outcome = Ok(true);
         for _ in 0..BATCH_REVISIONS {
-            outcome = dispatch(&self.service, cursor);
+            outcome = parcel.add_next(&self.service, cursor);
             if outcome != Ok(true) {
                 break;
             }
             self.delivered = cursor.revision();
         }
+        parcel.deliver(&self.service);
         cursor.release();
         if outcome.is_err() {
             let reader = Arc::clone(reader);
@@ -126,49 +141,81 @@ impl Dispatcher {
     }
 }
 
-/// Hands out the next revision; false when there is none. Nothing is read under the hub's lock.
-fn dispatch(service: &Service, cursor: &mut Cursor) -> Result<bool, kv::Error> {
-    let Some(writes) = cursor.advance()? else {
-        return Ok(false);
-    };
-    let (revision, mut events, mut large) = (cursor.revision(), Vec::new(), Vec::new());
-    for write in writes {
-        match write {
-            Write::Key(event) => events.push(event),
-            Write::Range(range) if range.keys > DELETED_KEYS_MAX => large.push(range.interval),
-            Write::Range(range) => events.extend(cursor.expand(&range, &ALL_KEYS)),
-        }
-    }
-    let mut hub = service.hub.lock();
-    for interval in &large {
-        hub.fall_behind_in(interval, revision);
-    }
-    let mut matches = hub.matches(revision, &events);
-    drop(hub);
-    if matches.is_empty() {
-        return Ok(true);
-    }
-    let shared = share(cursor, &events, &matches)?;
-    matches.sort_unstable();
-    let mut hub = service.hub.lock();
-    let (mut last, mut events): (&[Match], Arc<[_]>) = (&[], Arc::default());
-    let wanted = |it: &Match| (it.event, usize::from(it.prev_kv));
-    for own in matches.chunk_by(|a, b| a.watcher == b.watcher) {
-        // Watchers that want the same share the list as well.
-        if !own.iter().map(wanted).eq(last.iter().map(wanted)) {
-            let variants = own.iter().map(wanted);
-            events = variants
-                .filter_map(|(event, at)| shared[event][at].clone())
-                .collect();
-            last = own;
-        }
-        hub.deliver(own[0].watcher, revision, Arc::clone(&events));
-    }
-    Ok(true)
-}
-
 /// An event without and with its previous value, as far as somebody wants it so.
 type Variants = [Option<Arc<SharedEvent>>; 2];
+
+/// Whole revisions that are handed out together, in one response for each watcher.
+#[derive(Default)]
+struct Parcel {
+    events: Vec<Variants>,
+    matches: Vec<Match>,
+    bytes: usize,
+    /// The most watchers that an event has had, of those that had a crowd.
+    crowd: usize,
+}
+
+impl Parcel {
+    /// Takes in the next revision; false when there is none. Nothing is read under the hub's lock.
+    fn add_next(&mut self, service: &Service, cursor: &mut Cursor) -> Result<bool, kv::Error> {
+        let Some(writes) = cursor.advance()? else {
+            return Ok(false);
+        };
+        let (revision, mut events) = (cursor.revision(), Vec::new());
+        for write in writes {
+            match write {
+                Write::Key(event) => events.push(event),
+                Write::Range(range) if range.keys > DELETED_KEYS_MAX => {
+                    self.deliver(service);
+                    service.hub.lock().fall_behind_in(&range.interval, revision);
+                }
+                Write::Range(range) => events.extend(cursor.expand(&range, &ALL_KEYS)),
+            }
+        }
+        let matches = service.hub.lock().matches(revision, &events);
+        if matches.is_empty() {
+            return Ok(true);
+        }
+        let (first, watchers) = (self.events.len(), matches.len() / events.len());
+        self.events.extend(share(cursor, &events, &matches)?);
+        self.bytes += events.iter().map(Event::bytes).sum::<usize>();
+        self.matches.extend(matches.into_iter().map(|it| Match {
+            event: first + it.event,
+            ..it
+        }));
+        let is_crowded = watchers >= service.config.watch_crowd;
+        if is_crowded {
+            self.crowd = self.crowd.max(watchers);
+            mark!("watch: revisions share a response", first > 0);
+        }
+        if !is_crowded || self.bytes >= PARCEL_BYTES {
+            self.deliver(service);
+        }
+        Ok(true)
+    }
+
+    fn deliver(&mut self, service: &Service) {
+        let (mut matches, shared) = (take(&mut self.matches), take(&mut self.events));
+        self.bytes = 0;
+        if matches.is_empty() {
+            return;
+        }
+        matches.sort();
+        let mut hub = service.hub.lock();
+        let (mut last, mut events): (&[Match], Arc<[_]>) = (&[], Arc::default());
+        let wanted = |it: &Match| (it.event, usize::from(it.prev_kv));
+        for own in matches.chunk_by(|a, b| a.watcher == b.watcher) {
+            // Watchers that want the same share the list as well.
+            if !own.iter().map(wanted).eq(last.iter().map(wanted)) {
+                let variants = own.iter().map(wanted);
+                events = variants
+                    .filter_map(|(event, at)| shared[event][at].clone())
+                    .collect();
+                last = own;
+            }
+            hub.deliver(own[0].watcher, Arc::clone(&events));
+        }
+    }
+}
 
 fn share(cursor: &Cursor, events: &[Event], matches: &[Match]) -> Result<Vec<Variants>, kv::Error> {
     let mut shared = vec![Variants::default(); events.len()];

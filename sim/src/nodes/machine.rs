@@ -210,6 +210,7 @@ impl Machine {
                 // So that watchers fall behind, and hear of progress, within a history.
                 Config {
                     watching_bytes_max: 16 << 10 << (seed % 8),
+                    watch_crowd: 1 + (seed / 8 % 4) as usize,
                     watch_progress_ms: 300,
                     ..Config::of(config)
                 },

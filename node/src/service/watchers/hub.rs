@@ -217,11 +217,14 @@ impl Hub {
         matches
     }
 
-    /// Hands a live watcher its events of one revision; without room it falls behind (G13).
-    pub fn deliver(&mut self, number: u64, revision: Revision, events: Arc<[Arc<SharedEvent>]>) {
-        let Some(watcher) = self.watchers.get_mut(&number) else {
+    /// Hands a live watcher its events of whole revisions; without room it falls behind (G13).
+    pub fn deliver(&mut self, number: u64, events: Arc<[Arc<SharedEvent>]>) {
+        let mut revisions = events.iter().map(|it| it.event.kv.mod_revision);
+        let (Some(watcher), Some(first)) = (self.watchers.get_mut(&number), revisions.next())
+        else {
             return;
         };
+        let revision = revisions.next_back().unwrap_or(first);
         watcher.is_quiet = false;
         let (stream, Watch { id, fragment, .. }) = (watcher.stream, &watcher.watch);
         let news = News::Events {
@@ -234,7 +237,7 @@ impl Hub {
             news,
         };
         if !self.stream(stream).outbox.offer(number, response) {
-            self.fall_behind(number, revision);
+            self.fall_behind(number, first);
         }
     }
 

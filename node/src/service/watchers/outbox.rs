@@ -9,8 +9,8 @@ use crate::service::errors::{self, Status};
 use std::collections::VecDeque;
 use std::task::Waker;
 
-/// Events that may wait for one stream, counted as if none were shared. Its watchers then fall
-/// behind, and cost nothing more.
+/// Events that may wait for one stream, as if it shared none with other streams. Its watchers then
+/// fall behind, and cost nothing more.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 /// Responses that are handed out at once.
 const BATCH_BYTES: usize = 256 << 10;
@@ -52,7 +52,8 @@ impl Outbox {
 
     /// Takes events if there is room for them.
     pub fn offer(&mut self, watcher: u64, response: WatchResponse) -> bool {
-        let has_room = self.held.bytes() < EVENT_BYTES_MAX && self.held.grow(response.bytes());
+        let bytes = bytes_beside(&response, self.items.back());
+        let has_room = self.held.bytes() < EVENT_BYTES_MAX && self.held.grow(bytes);
         if has_room {
             self.items.push_back(Item::Response(watcher, response));
         }
@@ -75,16 +76,18 @@ impl Outbox {
         }
         let usual = self.items.len().clamp(16, USUAL_ITEMS_MAX);
         let (mut responses, mut bytes) = (Vec::with_capacity(usual.min(self.items.len())), 0);
+        let mut freed_bytes = 0;
         let is_ready = |item: &mut Item| !matches!(item, Item::Replay(it) if exists(it.watcher));
         while (bytes < BATCH_BYTES || responses.is_empty())
             && let Some(item) = self.items.pop_front_if(is_ready)
         {
             if let Item::Response(watcher, response) = item {
                 bytes += response.bytes();
+                freed_bytes += bytes_beside(&response, self.items.front());
                 responses.extend((watcher == 0 || exists(watcher)).then_some(response));
             }
         }
-        self.held.shrink(bytes);
+        self.held.shrink(freed_bytes);
         if self.items.is_empty() {
             self.items.shrink_to(usual.next_power_of_two());
         }
@@ -97,5 +100,49 @@ impl Outbox {
             Item::Replay(_) => 0,
         });
         events.sum()
+    }
+}
+
+/// Events that neighbours share are counted once: from the first who comes to the last who goes.
+fn bytes_beside(response: &WatchResponse, neighbour: Option<&Item>) -> usize {
+    match neighbour {
+        Some(Item::Response(_, other)) if std::ptr::eq(other.events(), response.events()) => {
+            size_of::<WatchResponse>()
+        }
+        _ => response.bytes(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::real::SystemClock;
+    use crate::kv::{Event, KeyValue};
+    use crate::service::budget::{Budget, Share};
+    use crate::service::watchers::types::{News, SharedEvent};
+    use std::sync::Arc;
+
+    #[test]
+    fn an_event_for_many_watchers_takes_its_room_once_until_the_last_has_it() {
+        let budget = Budget::new(usize::MAX, Arc::new(SystemClock::new()));
+        let mut outbox = Outbox::new(Share::new(&budget).nothing());
+        let kv = KeyValue {
+            value: vec![0; 1 << 20].into(),
+            ..KeyValue::default()
+        };
+        let response = WatchResponse {
+            id: 0,
+            revision: Revision(2),
+            news: News::Events {
+                events: Arc::new([SharedEvent::new(Event { kv, prev_kv: None })]),
+                fragment: false,
+            },
+        };
+        assert!((1..=10).all(|watcher| outbox.offer(watcher, response.clone())));
+        for _ in 1..=10 {
+            assert_eq!(budget.held() >> 20, 1);
+            assert_eq!(outbox.take(|_| true).len(), 1);
+        }
+        assert_eq!(budget.held(), 0);
     }
 }
