@@ -120,3 +120,16 @@ fn listen(address: SocketAddr, is_shared: bool) -> io::Result<Bound> {
     let bound = listener.local_addr()?;
     Ok((listener, bound))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_shared_only_on_request() {
+        for is_shared in [false, true] {
+            let (_first, address) = listen(([127, 0, 0, 1], 0).into(), is_shared).unwrap();
+            assert_eq!(listen(address, is_shared).is_ok(), is_shared);
+        }
+    }
+}

@@ -285,3 +285,25 @@ impl From<KeyValue> for KeyValueJson {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::cell::{Cell, RefCell};
+
+    #[test]
+    fn a_quiet_stream_is_left_alone_until_it_asks() {
+        let (polls, waker) = (Cell::new(0), RefCell::new(None));
+        let mut quiet = when_woken(stream::poll_fn(|task| {
+            polls.set(polls.get() + 1);
+            waker.replace(Some(task.waker().clone()));
+            Poll::<Option<()>>::Pending
+        }));
+        for expected in [1, 2] {
+            (0..3).for_each(|_| assert_eq!(quiet.next().now_or_never(), None));
+            assert_eq!(polls.get(), expected);
+            waker.take().unwrap().wake();
+        }
+    }
+}
