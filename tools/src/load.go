@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"flag"
@@ -35,6 +36,8 @@ var (
 	valueBytes  = flag.Int("value-bytes", 256, "of each put")
 	rate        = flag.Float64("rate", 0, "requests a second; 0 for as many as are answered")
 	duration    = flag.Duration("for", 10*time.Second, "how long the load lasts")
+	until       = flag.String("until", "", "a file whose appearance ends the load early")
+	writes      = flag.Int("writes", 0, "that watchers are told of; 0 for as many as rate and time make")
 	prefix      = flag.String("prefix", "k/", "of all keys")
 
 	ctx     = context.Background()
@@ -134,17 +137,27 @@ func times(count int, request func(client, n int)) {
 	while(func(n int) bool { return n < count }, request)
 }
 
+func (m *measurement) due(n int) time.Time {
+	if *rate == 0 {
+		return time.Now()
+	}
+	return m.began.Add(time.Duration(float64(n) / *rate * 1e9))
+}
+
 // Makes requests at the rate for the duration. The latency of one counts from when it was due, so
 // that a member cannot hide a stall by holding up the clients.
 func (m *measurement) paced(request func(client, n int)) {
-	due := func(n int) time.Time {
-		if *rate == 0 {
-			return time.Now()
+	var hasAppeared atomic.Bool
+	go func() {
+		for *until != "" && !hasAppeared.Load() {
+			time.Sleep(50 * time.Millisecond)
+			_, err := os.Stat(*until)
+			hasAppeared.Store(err == nil)
 		}
-		return m.began.Add(time.Duration(float64(n) / *rate * 1e9))
-	}
-	while(func(n int) bool { return due(n).Sub(m.began) < *duration }, func(client, n int) {
-		at := due(n)
+	}()
+	more := func(n int) bool { return m.due(n).Sub(m.began) < *duration && !hasAppeared.Load() }
+	while(more, func(client, n int) {
+		at := m.due(n)
 		time.Sleep(time.Until(at))
 		request(client, n)
 		m.add(time.Since(at))
@@ -246,7 +259,7 @@ func watch(withStalled bool) {
 		stalled = openWatch(0)
 		addWatcher(stalled, &pb.WatchCreateRequest{Key: key(0), RangeEnd: behindKeys()})
 	}
-	writes := int(math.Round(*rate * duration.Seconds()))
+	writes := cmp.Or(*writes, int(math.Round(*rate*duration.Seconds())))
 	var awaited sync.WaitGroup
 	awaited.Add(writes * *watchers / *keys)
 	m := begin()
@@ -261,7 +274,7 @@ func watch(withStalled bool) {
 		}()
 	}
 	times(writes, func(client, n int) {
-		time.Sleep(time.Until(m.began.Add(time.Duration(float64(n) / *rate * 1e9))))
+		time.Sleep(time.Until(m.due(n)))
 		putOne(client, n)
 	})
 	lost := time.AfterFunc(time.Minute, func() { log.Fatal("events are missing") })
@@ -331,7 +344,7 @@ func expire() {
 	}()
 	*prefix, *clients = "beside/", 100
 	while(func(int) bool { return !isOver.Load() }, func(client, n int) {
-		due := m.began.Add(time.Duration(float64(n) / *rate * 1e9))
+		due := m.due(n)
 		time.Sleep(time.Until(due))
 		putOne(client, n)
 		m.add(time.Since(due))

@@ -36,8 +36,13 @@ const EXPECTED: &[&str] = &[
     "required revision has been compacted",
 ];
 
-pub fn under_kubernetes(_: &Bench) -> Result<()> {
-    let (program, _) = image::program_of_the_tests()?;
+/// On a Kubernetes of its own, with the store of `outer` if that is Quorate.
+pub fn under_kubernetes(outer: &Bench) -> Result<()> {
+    let program = if outer.run().options()?.on_quorate {
+        outer.run().join("quorate")
+    } else {
+        image::program_of_the_tests()?.0
+    };
     let started = up::start(&up::Options {
         store: Some(program),
         ..up::Options::default()

@@ -35,18 +35,15 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
     let (quorate, endpoint) = (program(stage), cluster.endpoint(0));
     let file = stage.dir.join("snapshot").to_string_lossy().into_owned();
     let args = ["snapshot", "save", &file, "--endpoints", &endpoint];
-    let save = || timed(|| shell::output(&quorate, &args));
-    // Writes are measured for as long as saving takes without them, so that it overlaps them all.
-    let (_, alone_s) = save()?;
-    std::fs::remove_file(&file)?;
     let rate = puts("--for=5s")?.per_second() / 2.0;
-    let half = format!("--rate={rate} --for={alone_s}s");
-    let quiet = puts(&half)?;
     let (busy, saved) = std::thread::scope(|scope| {
-        let saved = scope.spawn(save);
-        (puts(&half), saved.join().expect("it only waits"))
+        let saved = scope.spawn(|| timed(|| shell::output(&quorate, &args)));
+        // The file gets its name last.
+        let busy = puts(&format!("--rate={rate} --for=10m --until={file}"));
+        (busy, saved.join().expect("it only waits"))
     });
     let (busy, (_, seconds)) = (busy?, saved?);
+    let quiet = puts(&format!("--rate={rate} --for={seconds}s"))?;
     println!(
         "  {} MiB in {seconds:.1} s beside {rate:.0} puts a second, whose p99 is {:.1} ms, and \
          {:.1} ms without it",

@@ -7,6 +7,7 @@ pub const ALL: &[Trial] = &[
     ("watch: 100,000 watchers of a key each", many_keys),
     ("watch: 1,000 watchers of one key", one_key),
     ("watch: the same on ten streams", ten_streams),
+    ("watch: those at the peak rate of writes", at_peak),
     ("watch: one that reads nothing for a minute", stalled),
     ("watch: a million events replayed", replay),
     ("lease: keep-alives of 256 clients", keep_alive),
@@ -26,9 +27,15 @@ fn one_key(stage: &Stage) -> Result<Vec<String>> {
     watching(stage, args, 1_000.0)
 }
 
-/// The shape of etcd's own `benchmark watch`.
 fn ten_streams(stage: &Stage) -> Result<Vec<String>> {
     let args = "--connections=10 --clients=10 --watchers=1000 --rate=100 watch";
+    let both = [measure(stage, ETCD, args)?, measure(stage, QUORATE, args)?];
+    Ok(compare(&both, None))
+}
+
+/// What etcd's own `benchmark watch` does, with the latency of events.
+fn at_peak(stage: &Stage) -> Result<Vec<String>> {
+    let args = "--connections=10 --clients=10 --watchers=1000 --writes=3000 watch";
     let both = [measure(stage, ETCD, args)?, measure(stage, QUORATE, args)?];
     Ok(compare(&both, None))
 }
