@@ -80,6 +80,9 @@ const TXN_PUT: &[&str] = &[
     "--key-space-size=100000",
     "--txn-ops=8",
 ];
+/// A request is an event: each put makes one for every watcher.
+const WATCH: &[&str] = &["watch", "--streams=10", "--watch-per-stream=100"];
+const WATCHERS: u32 = 1000;
 const LINEARIZABLE: &[&str] = &["range", KEY, "--consistency=l"];
 const SERIALIZABLE: &[&str] = &["range", KEY, "--consistency=s"];
 /// A key that the put rows have written: eight bytes of number, eight of zeros.
@@ -110,6 +113,7 @@ const ROWS: &[Row] = &[
     ),
     row("put, 4000 connections", 4_000, 4_000, 60_000, PUT, 0.33),
     row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.33),
+    row("event, 1000 watchers", 10, 10, 2_000_000, WATCH, 0.33),
 ];
 
 const fn row(
@@ -246,7 +250,11 @@ fn measure(
 }
 
 fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Result<Sample> {
-    let total = ((f64::from(row.total) * scale) as u32).max(row.clients);
+    let (flag, each) = match row.command {
+        WATCH => ("--put-total", WATCHERS),
+        _ => ("--total", 1),
+    };
+    let total = ((f64::from(row.total / each) * scale) as u32).max(row.clients);
     let endpoints = match row.at {
         At::All => cluster.endpoints(),
         At::Leader => cluster.endpoint(leader(&tools.etcdctl, cluster)?),
@@ -259,7 +267,7 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         .arg(format!("--conns={}", row.connections))
         .arg("--precise")
         .args(row.command)
-        .arg(format!("--total={total}"))
+        .arg(format!("{flag}={total}"))
         .output()
         .context("cannot start etcd's load tool")?;
     let cpu = cluster.cpu_seconds()? - before;
@@ -267,11 +275,13 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
     if !output.status.success() || text.contains("Error distribution") {
         bail!("the load tool failed on \"{}\":\n{text}", row.title());
     }
+    // A summary of creating watchers comes before that of their events.
+    let text = &text[text.rfind("Summary:").unwrap_or(0)..];
     Ok(Sample {
-        per_second: number(&text, "Requests/sec:")?,
-        p50_ms: number(&text, "50% in")? * 1e3,
-        p99_ms: number(&text, "99% in")? * 1e3,
-        cpu_us: cpu * 1e6 / f64::from(total),
+        per_second: number(text, "Requests/sec:")?,
+        p50_ms: number(text, "50% in")? * 1e3,
+        p99_ms: number(text, "99% in")? * 1e3,
+        cpu_us: cpu * 1e6 / f64::from(total * each),
     })
 }
 
@@ -337,7 +347,7 @@ fn median(samples: &[Sample]) -> Sample {
 
 fn print_sample(title: &str, name: &str, sample: &Sample, share: f64) {
     println!(
-        "{title:<40} {name:<8} {:>9.0} {:>9.2} {:>9.2} {:>11.0} {share:>6.2}",
+        "{title:<40} {name:<8} {:>9.0} {:>9.2} {:>9.2} {:>11.1} {share:>6.2}",
         sample.per_second, sample.p50_ms, sample.p99_ms, sample.cpu_us,
     );
 }

@@ -33,7 +33,7 @@ fn ten_streams(stage: &Stage) -> Result<Vec<String>> {
     Ok(compare(&both, None))
 }
 
-/// What etcd's own `benchmark watch` does, with the latency of events.
+/// Clients cannot take events as fast as these are written, so latency is their backlog.
 fn at_peak(stage: &Stage) -> Result<Vec<String>> {
     let args = "--connections=10 --clients=10 --watchers=1000 --writes=3000 watch";
     let both = [measure(stage, ETCD, args)?, measure(stage, QUORATE, args)?];
