@@ -1,7 +1,7 @@
 //! What one message or one tick must do to a member: `prevote-inert`, `learns-term`,
-//! `old-term-inert`, `repeats-vote`, `steps-down`, `bounded-resend`.
+//! `old-term-inert`, `repeats-vote`, `steps-down`, `bounded-resend`, `read-context-fresh`.
 //!
-//! A mistake in any of them costs no data and heals in the end, so no other checker would see it.
+//! A mistake in any of them seldom costs data and heals in the end: no other checker would see it.
 
 use super::Checks;
 use crate::core::host::Running;
@@ -42,7 +42,11 @@ impl Checks {
             _ => {}
         }
         let unmoved = (term < before.term).then(|| running.node.status().peers);
+        let asks_for_read = matches!(envelope.message, Message::ReadIndex { .. });
         running.node.step(envelope, &mut running.out);
+        if asks_for_read {
+            confirmed_by_the_two(from, to, running)?;
+        }
         let is_unmoved = unmoved.is_none_or(|peers| peers == running.node.status().peers);
         ensure(is_unmoved, "old-term-inert", || {
             format!(
@@ -112,4 +116,20 @@ impl Checks {
             format!("{from} sends entry {first} to {to} {count} times within one tick")
         })
     }
+}
+
+/// A follower's read is confirmed without a round only where it and its leader are a quorum.
+fn confirmed_by_the_two(
+    follower: MemberId,
+    leader: MemberId,
+    running: &Running,
+) -> Result<(), Violation> {
+    let mut sent = running.out.messages.iter().map(|it| &it.message);
+    let is_confirmed =
+        sent.any(|it| matches!(it, Message::ReadIndexResponse { floor: Some(_), .. }));
+    let membership = running.node.membership();
+    let suffice = super::is_quorum(membership, |voter| [follower, leader].contains(voter));
+    ensure(!is_confirmed || suffice, "read-context-fresh", || {
+        format!("{leader} confirms a read of {follower} at once: {membership:?}")
+    })
 }
