@@ -103,10 +103,9 @@ fn remove(cluster: &Cluster, slot: usize, through: usize) {
     let remove = format!("quorate member remove {id} --endpoints 127.0.0.1:{port} 2>&1");
     wait_for("connections that are old enough", || {
         let said = run(cluster, &format!("{remove} && echo done || true"));
-        assert!(
-            said.contains("done") || said.contains("unhealthy"),
-            "{said}"
-        );
+        // A member serves a moment before its name is known, and counts as started from then on.
+        let expected = ["done", "unhealthy", "not enough started"];
+        assert!(expected.iter().any(|it| said.contains(it)), "{said}");
         said.contains("done")
     });
 }
