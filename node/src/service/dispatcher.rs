@@ -12,7 +12,6 @@ use super::watchers::types::SharedEvent;
 use crate::env::threads::{sleep, wait_for};
 use crate::kv::{self, Cursor, Event, Interval, Reader, Revision, Write};
 use bytes::Bytes;
-use quorate_raft::mark;
 use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,8 +24,8 @@ const BATCH_REVISIONS: usize = 64;
 const DELETED_KEYS_MAX: u64 = 4096;
 /// No further revision joins a response of this size.
 const PARCEL_BYTES: usize = 64 << 10;
-/// About what a client needs to take a response, and the longest pause for that.
-const RESPONSE_US: u64 = 10;
+/// The pause after a crowd was told: for each of its watchers, and at most.
+const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
 const ALL_KEYS: Interval = Interval::From(Bytes::new());
 
@@ -185,7 +184,6 @@ impl Parcel {
         let is_crowded = watchers >= service.config.watch_crowd;
         if is_crowded {
             self.crowd = self.crowd.max(watchers);
-            mark!("watch: revisions share a response", first > 0);
         }
         if !is_crowded || self.bytes >= PARCEL_BYTES {
             self.deliver(service);
