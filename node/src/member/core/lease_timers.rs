@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const ACTIVE_MS_MAX: u64 = 60_000;
 /// How often the log is told what remains of an idle lease, for members that restart.
 const CHECKPOINT_MS: u64 = 300_000;
+/// Leases that end within so long end together, in the order of their IDs: neighbours in every map.
+const TOGETHER_MS: u64 = 100;
 
 struct Timer {
     ttl_ms: u64,
@@ -31,7 +33,8 @@ impl Timer {
         self.due_ms = if self.is_active {
             self.idle_at_ms()
         } else {
-            self.ends_ms.min(now_ms + CHECKPOINT_MS)
+            let due_ms = self.ends_ms.min(now_ms + CHECKPOINT_MS);
+            due_ms.next_multiple_of(TOGETHER_MS)
         };
         self.due_ms
     }
