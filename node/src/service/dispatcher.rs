@@ -159,18 +159,25 @@ impl Parcel {
         let Some(writes) = cursor.advance()? else {
             return Ok(false);
         };
-        let (revision, mut events) = (cursor.revision(), Vec::new());
+        let (revision, mut events, mut large) = (cursor.revision(), Vec::new(), Vec::new());
         for write in writes {
             match write {
                 Write::Key(event) => events.push(event),
-                Write::Range(range) if range.keys > DELETED_KEYS_MAX => {
-                    self.deliver(service);
-                    service.hub.lock().fall_behind_in(&range.interval, revision);
-                }
+                Write::Range(range) if range.keys > DELETED_KEYS_MAX => large.push(range.interval),
                 Write::Range(range) => events.extend(cursor.expand(&range, &ALL_KEYS)),
             }
         }
-        let matches = service.hub.lock().matches(revision, &events);
+        if !large.is_empty() {
+            // Earlier revisions go before the replay.
+            self.deliver(service);
+        }
+        // Under one lock: a watcher that became live in between would miss the deletion.
+        let mut hub = service.hub.lock();
+        for interval in &large {
+            hub.fall_behind_in(interval, revision);
+        }
+        let matches = hub.matches(revision, &events);
+        drop(hub);
         if matches.is_empty() {
             return Ok(true);
         }

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
 /// committed at a time, so that clients' writes get between them.
 const CHECKPOINT_WORK_MAX: usize = 768;
+/// A member that is silent for longer is not waited for.
 const AWAY_TICKS: u32 = 4;
 const MESSAGE_QUESTIONS_MAX: usize = 4096;
 
