@@ -30,6 +30,22 @@ fn reported(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
+fn a_request_is_logged_only_when_it_takes_longer_than_is_allowed() {
+    let mut cluster = Cluster::start();
+    for (allowed, is_logged) in [("1h", false), ("0s", true)] {
+        cluster.kill(0);
+        cluster.spawn_with(0, &[format!("--warning-unary-request-duration={allowed}")]);
+        cluster.wait_ready(&[0]);
+        let before = cluster.log(0).len();
+        wait_for("a write", || {
+            http(cluster.port(0), "PUT", "/key/a", r#"{"value":""}"#).is_ok_and(|it| it.0 == 200)
+        });
+        let log = cluster.log(0);
+        assert_eq!(log[before..].contains("request stats"), is_logged, "{log}");
+    }
+}
+
+#[test]
 fn a_probe_waits_for_yes_and_says_why_it_did_not_come() {
     let cluster = Cluster::start();
     let probe = |path: &str| {

@@ -3,7 +3,8 @@
 
 use super::harness::{Cluster, http, wait_for, wait_serving};
 use super::shell::run;
-use std::io::Write;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
 #[test]
@@ -56,6 +57,32 @@ fn the_last_member_gives_a_snapshot_and_goes_on_alone_when_forced() {
     cluster.spawn_with(0, &["--force-new-cluster".to_owned()]);
     cluster.wait_ready(&[0]);
     assert!(run(&cluster, "quorate put b new; quorate get a").contains("kept"));
+}
+
+#[test]
+fn a_snapshot_that_is_damaged_on_its_way_leaves_no_file() {
+    let cluster = Cluster::start();
+    run(&cluster, "quorate put a $(printf %09999d 0 | tr 0 x)");
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, port) = (relay.local_addr().unwrap(), cluster.port(0));
+    std::thread::spawn(move || -> std::io::Result<()> {
+        let (mut client, _) = relay.accept()?;
+        let mut member = TcpStream::connect(("127.0.0.1", port))?;
+        let (mut from, mut to) = (client.try_clone()?, member.try_clone()?);
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        let mut buffer = [0; 4096];
+        while let len @ 1.. = member.read(&mut buffer)? {
+            if let Some(at) = buffer[..len].windows(8).position(|it| it == b"xxxxxxxx") {
+                buffer[at] = b'y';
+            }
+            client.write_all(&buffer[..len])?;
+        }
+        Ok(())
+    });
+    let save = format!("mkdir to; ! quorate snapshot save to/it --endpoints {address} 2>&1");
+    let said = run(&cluster, &save);
+    assert!(said.contains("does not match its checksum"), "{said}");
+    assert_eq!(run(&cluster, "ls -A to").trim(), "");
 }
 
 #[test]
