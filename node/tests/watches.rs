@@ -148,7 +148,7 @@ async fn g13_a_watcher_that_reads_nothing_delays_nobody_and_misses_nothing() {
 }
 
 #[tokio::test]
-async fn a_crowd_gets_every_revision_once_and_in_order_also_before_a_large_deletion() {
+async fn a_crowd_gets_several_revisions_at_once_each_once_and_in_order() {
     const CROWD: usize = 300;
     let lone = Lone::new().await;
     let keys: Vec<String> = (0..5000).map(|number| format!("{number:04}")).collect();

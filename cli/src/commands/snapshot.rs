@@ -154,7 +154,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     let broken = |status| client.refusal("not saved", &status);
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     // The last piece is the digest of the others. Checked as they come: reading gigabytes once
-    // more would take a core from a member on this machine.
+    // more would take a core from a member on the same host.
     let (mut digest, mut last, mut unsynced_bytes) = (Sha256::new(), Default::default(), 0);
     loop {
         let piece = tokio::select! {

@@ -183,7 +183,8 @@ impl Parcel {
         }
         let (first, watchers) = (self.events.len(), matches.len() / events.len());
         self.events.extend(share(cursor, &events, &matches)?);
-        self.bytes += events.iter().map(Event::bytes).sum::<usize>();
+        let added = self.events[first..].iter().flatten().flatten();
+        self.bytes += added.map(|it| it.event.bytes()).sum::<usize>();
         self.matches.extend(matches.into_iter().map(|it| Match {
             event: first + it.event,
             ..it
