@@ -13,6 +13,7 @@ use crate::etcdserverpb::lease_client::LeaseClient;
 use crate::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::etcdserverpb::watch_client::WatchClient;
 use crate::history::v1::history_client::HistoryClient;
+use crate::inspect::v1::inspect_client::InspectClient;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::tls::{ClientTls, Material, reason};
 use crate::v3electionpb::election_client::ElectionClient;
@@ -315,6 +316,7 @@ stubs! {
     cluster: ClusterClient,
     maintenance: MaintenanceClient,
     history: HistoryClient,
+    inspect: InspectClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {

@@ -10,7 +10,9 @@
 )]
 
 pub mod client;
+pub mod document;
 pub mod host;
+mod kubernetes;
 pub mod limits;
 pub mod moment;
 pub mod settings;
@@ -55,6 +57,14 @@ pub mod history {
     /// Version 1 of it, `quorate.history.v1`.
     pub mod v1 {
         include!("gen/quorate.history.v1.rs");
+    }
+}
+
+/// What is in a store, who waits for what, and how it is: for the console and the command line.
+pub mod inspect {
+    /// Version 1 of it, `quorate.inspect.v1`.
+    pub mod v1 {
+        include!("gen/quorate.inspect.v1.rs");
     }
 }
 

@@ -10,11 +10,12 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
 /// The flags that take effect while a node runs. All others need a restart.
-pub const NAMES: [&str; 6] = [
+pub const NAMES: [&str; 7] = [
     "auto-compaction-mode",
     "auto-compaction-retention",
     "await-auth",
     "client-plaintext",
+    "console",
     "log-level",
     "quota-backend-bytes",
 ];

@@ -98,6 +98,19 @@ pub struct HotSettings {
     pub client_plaintext: bool,
     /// Whether a new cluster serves no client until auth is enabled through the admin service.
     pub await_auth: bool,
+    /// Whether there is a page at `/console/`, and what may be done through it.
+    pub console: Console,
+}
+
+/// What `--console` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Console {
+    /// There is no page.
+    Off,
+    /// It changes nothing, whoever has logged in.
+    ReadOnly,
+    /// It does what its user may do.
+    On,
 }
 
 impl Default for HotSettings {
@@ -108,6 +121,7 @@ impl Default for HotSettings {
             auto_compaction: AutoCompaction::Off,
             client_plaintext: false,
             await_auth: false,
+            console: Console::On,
         }
     }
 }

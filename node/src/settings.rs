@@ -5,7 +5,7 @@
 //! replaces nothing: what was in force stays, the log and the admin service say why.
 //! Must not know: who writes the file, what a quota or a level is good for.
 
-use crate::config::{AutoCompaction, HotSettings};
+use crate::config::{AutoCompaction, Console, HotSettings};
 use crate::env::locks::Mutex;
 use crate::file_stamp::FileStamp;
 use crate::flags::hot_over;
@@ -107,6 +107,10 @@ impl Settings {
 
     pub fn awaits_auth(&self) -> bool {
         self.in_force.load().hot.await_auth
+    }
+
+    pub fn console(&self) -> Console {
+        self.in_force.load().hot.console
     }
 
     pub fn auto_compaction(&self) -> watch::Receiver<AutoCompaction> {

@@ -24,7 +24,7 @@ pub fn post(lone: &Lone, token: &str, path: &str, body: &Value) -> Value {
     serde_json::from_str(&first.expect("a body")).expect("JSON")
 }
 
-fn log_in(lone: &Lone, name: &str) -> String {
+pub fn log_in(lone: &Lone, name: &str) -> String {
     let answer = post(
         lone,
         "",

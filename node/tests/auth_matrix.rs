@@ -23,8 +23,10 @@ const NOBODY: &str = "user name is empty";
 const INVALID: &str = "invalid auth token";
 const DENIED: &str = "permission denied";
 /// Whatever they are sent with.
-const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate";
-const FOR_ROOT: &str = "Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
+const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
+    Children Search Leases Claims Rights Overview";
+const FOR_ROOT: &str = "SlowRequests \
+    Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";
 
@@ -67,7 +69,7 @@ fn about_interval(start: &str, end: &str) -> [Case; 8] {
     ]
 }
 
-fn about_key(name: &str) -> [Case; 9] {
+fn about_key(name: &str) -> [Case; 10] {
     let (key, read, write) = (STANDARD.encode(name), reads(name), writes(name));
     let queue = format!("{name}/3");
     let may_queue = reads(&queue) && writes(&queue);
@@ -80,6 +82,7 @@ fn about_key(name: &str) -> [Case; 9] {
             read && write,
         ),
         ("Changes", json!({"key": key}), read),
+        ("Render", json!({"key": key}), read),
         ("Lock", json!({"name": key, "lease": 3}), may_queue),
         ("Campaign", json!({"name": key, "lease": 3}), may_queue),
         ("Leader", json!({"name": key}), reads(&queue)),

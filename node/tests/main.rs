@@ -4,6 +4,7 @@ mod auth;
 mod auth_matrix;
 mod auto_compaction;
 mod embedded;
+mod inspect;
 mod kv_large_delete;
 mod kv_model;
 mod kv_property;

@@ -33,6 +33,7 @@ async fn routes_take_the_parameters_and_answer_the_fields_that_it_names() {
         ("PUT", "/key/{key}", "ttl=60"),
         ("GET", "/key/{key}", ""),
         ("GET", "/key", "prefix="),
+        ("GET", "/children", ""),
         ("GET", "/history/{key}", ""),
         ("GET", "/watch", ""),
         ("DELETE", "/key/{key}", ""),

@@ -21,7 +21,7 @@ async fn put_by_alice(config: NodeConfig) -> KeyChange {
     written.expect("the only voter leads");
     let changes = client.call(Terms::default()).changes("a".into(), 10).await;
     node.stop().await;
-    changes.expect("it was written").remove(0)
+    changes.expect("it was written").0.remove(0)
 }
 
 fn alice() -> Caller {

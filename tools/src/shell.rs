@@ -130,7 +130,7 @@ fn collect(dir: &Path, suffix: &str, found: &mut Vec<PathBuf>) -> Result<()> {
             .to_string_lossy()
             .into_owned();
         if path.is_dir() {
-            if !matches!(name.as_str(), "target" | "gen" | ".git") {
+            if !matches!(name.as_str(), "target" | "gen" | ".git" | "node_modules") {
                 collect(&path, suffix, found)?;
             }
         } else if name.ends_with(suffix) {

@@ -396,6 +396,14 @@ pub struct DeclareAuthResponse {
     #[prost(string, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BriefRequest {
+    /// The status of the KvCluster in JSON, at most 256 KiB.
+    #[prost(string, tag = "1")]
+    pub status: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BriefResponse {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum State {
@@ -924,6 +932,28 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "DeclareAuth"));
             self.inner.unary(req, path, codec).await
         }
+        /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
+        pub async fn brief(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BriefRequest>,
+        ) -> std::result::Result<tonic::Response<super::BriefResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/Brief",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Brief"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1011,6 +1041,11 @@ pub mod admin_server {
             tonic::Response<super::DeclareAuthResponse>,
             tonic::Status,
         >;
+        /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
+        async fn brief(
+            &self,
+            request: tonic::Request<super::BriefRequest>,
+        ) -> std::result::Result<tonic::Response<super::BriefResponse>, tonic::Status>;
     }
     /// One node, on the admin port.
     #[derive(Debug)]
@@ -1553,6 +1588,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeclareAuthSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/Brief" => {
+                    #[allow(non_camel_case_types)]
+                    struct BriefSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::BriefRequest>
+                    for BriefSvc<T> {
+                        type Response = super::BriefResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BriefRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::brief(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BriefSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

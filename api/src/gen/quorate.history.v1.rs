@@ -26,6 +26,9 @@ pub struct ChangesResponse {
     /// The newest first.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// The point of compaction: nothing before it can be read. 0 if there never was one.
+    #[prost(int64, tag = "2")]
+    pub compact_revision: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Change {

@@ -321,6 +321,11 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
         config.wal_dir = Some(PathBuf::from(raw.text("wal-dir")));
     }
     config.gateway = raw.bool("enable-grpc-gateway")?;
+    if !config.gateway && raw.is_set("console") && raw.text("console") != "off" {
+        return Err(UsageError::invalid(
+            "--console needs the JSON gateway; leave out --enable-grpc-gateway=false".to_owned(),
+        ));
+    }
     config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
     config.history_authors = raw.bool("history-authors")?;
     config.tokens = tokens::tokens(raw.text("auth-token"))?;

@@ -3,7 +3,7 @@
 use super::compaction::auto_compaction;
 use super::error::UsageError;
 use super::read::Raw;
-use crate::config::{HotSettings, QUOTA_BYTES_DEFAULT};
+use crate::config::{Console, HotSettings, QUOTA_BYTES_DEFAULT};
 use std::collections::BTreeMap;
 
 pub(super) fn hot(raw: &Raw) -> Result<HotSettings, UsageError> {
@@ -13,6 +13,7 @@ pub(super) fn hot(raw: &Raw) -> Result<HotSettings, UsageError> {
         auto_compaction: auto_compaction(raw)?,
         client_plaintext: raw.bool("client-plaintext")?,
         await_auth: raw.bool("await-auth")?,
+        console: console(raw)?,
     })
 }
 
@@ -39,6 +40,9 @@ pub fn hot_over(
     if !raw.is_set("await-auth") {
         settings.await_auth = base.await_auth;
     }
+    if !raw.is_set("console") {
+        settings.console = base.console;
+    }
     Ok(settings)
 }
 
@@ -52,6 +56,17 @@ pub(super) fn log_level(raw: &Raw) -> Result<&'static str, UsageError> {
         "error" | "dpanic" | "panic" | "fatal" => Ok("error"),
         other => Err(UsageError::invalid(format!(
             "--log-level \"{other}\" is none of debug, info, warn, error"
+        ))),
+    }
+}
+
+fn console(raw: &Raw) -> Result<Console, UsageError> {
+    match raw.text("console") {
+        "off" => Ok(Console::Off),
+        "read-only" => Ok(Console::ReadOnly),
+        "on" => Ok(Console::On),
+        other => Err(UsageError::invalid(format!(
+            "--console \"{other}\" is none of off, read-only, on"
         ))),
     }
 }

@@ -85,7 +85,8 @@ const FLAGS: &[Flag] = &[
     flag("settings-file", "", Text, Served,
         "file of name=value that wins over flags and is read again when it changes (log-level, \
          quota-backend-bytes, auto-compaction-mode, auto-compaction-retention, client-plaintext, \
-         await-auth)"),
+         await-auth, console)"),
+    flag("console", "on", Text, Served, "the web console at /console/: off, read-only or on"),
     flag("host-whitelist", "", Text, Served,
         "only names, besides the advertised ones, to be asked by over plain HTTP; * for any \
          (default: any for programs, none for web pages)"),

@@ -10,6 +10,7 @@ use super::leases::LeaseOp;
 use super::reader::Reader;
 use super::state::Shared;
 use super::types::{DeleteRange, Interval, LeaseId, Put, Txn, TxnOp};
+use bytes::Bytes;
 
 /// What a request needs while auth is on. Root has all of it.
 #[derive(Clone, Copy)]
@@ -51,7 +52,36 @@ impl<'a> Access<'a> {
     }
 }
 
+/// All that a user may do. The intervals are disjoint, and in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Granted {
+    pub is_root: bool,
+    pub reads: Vec<Interval>,
+    pub writes: Vec<Interval>,
+}
+
 impl Reader {
+    /// What a caller may do: everything while auth is off.
+    pub fn granted(&self, credentials: Option<&Credentials>) -> Result<Granted, Error> {
+        let auth = self.auth();
+        if auth.status.enabled {
+            let rights = auth.rights(credentials.ok_or(AuthError::UserNameEmpty)?)?;
+            if !rights.is_root {
+                return Ok(Granted {
+                    is_root: false,
+                    reads: rights.reads.intervals(),
+                    writes: rights.writes.intervals(),
+                });
+            }
+        }
+        let all = vec![Interval::prefix(Bytes::new())];
+        Ok(Granted {
+            is_root: true,
+            reads: all.clone(),
+            writes: all,
+        })
+    }
+
     pub fn authorize(
         &self,
         credentials: Option<&Credentials>,

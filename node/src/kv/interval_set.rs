@@ -33,6 +33,15 @@ impl IntervalSet {
         }
     }
 
+    /// Disjoint, and in order.
+    pub(super) fn intervals(&self) -> Vec<Interval> {
+        let interval = |(start, end): (&Bytes, &Option<Bytes>)| match (start.clone(), end.clone()) {
+            (start, Some(end)) => Interval::Between { start, end },
+            (start, None) => Interval::From(start),
+        };
+        self.merged.iter().map(interval).collect()
+    }
+
     pub(super) fn contains(&self, key: &[u8]) -> bool {
         self.end_around(key).is_some()
     }

@@ -76,6 +76,17 @@ impl Leases {
             .collect()
     }
 
+    /// In the order of their IDs.
+    pub(super) fn ids(&self, from: LeaseId) -> impl Iterator<Item = LeaseId> {
+        self.leases.range(from..).map(|(id, _)| *id)
+    }
+
+    /// Every key that has a lease, in order.
+    pub(super) fn attached(&self, from: &Bytes) -> impl Iterator<Item = (Bytes, LeaseId)> {
+        let keys = self.by_key.range::<Bytes, _>(from..);
+        keys.map(|(key, id)| (key.clone(), *id))
+    }
+
     pub(super) fn set(&mut self, id: LeaseId, lease: Option<Lease>) {
         match lease {
             Some(lease) => self.leases.insert(id, lease),

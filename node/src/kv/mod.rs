@@ -5,12 +5,14 @@
 //! inside the command.
 //!
 //! Reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`, `range`,
-//! `reader`, `weigh`, `provenance`, `history`, `journal`, `events`, `leases`, `auth`, `access`.
+//! `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`, `auth`,
+//! `access`.
 
 mod access;
 mod alarms;
 pub mod auth;
 mod backup;
+mod browse;
 mod change;
 pub mod command;
 mod compactor;
@@ -45,9 +47,10 @@ mod tests;
 
 pub use crate::caller::{Caller, Identity};
 pub use crate::storage::archive::Archive;
-pub use access::Access;
+pub use access::{Access, Granted};
 pub use alarms::{Alarm, AlarmKind};
 pub use backup::{Import, Imported};
+pub use browse::{Browse, CHILDREN_MAX, Child, Page};
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};
 pub use compactor::{Compactor, Progress, Pruned};
 pub use error::{Error, Fatal};

@@ -92,6 +92,27 @@ impl Reader {
         self.shared.state.read().leases.keys(id).cloned().collect()
     }
 
+    pub fn lease_ids(&self, from: LeaseId, limit: usize) -> Vec<LeaseId> {
+        self.shared
+            .state
+            .read()
+            .leases
+            .ids(from)
+            .take(limit)
+            .collect()
+    }
+
+    pub fn first_lease_keys(&self, id: LeaseId, limit: usize) -> Vec<Bytes> {
+        let state = self.shared.state.read();
+        state.leases.keys(id).take(limit).cloned().collect()
+    }
+
+    /// Keys that have a lease, in order.
+    pub fn leased_keys(&self, from: &Bytes, limit: usize) -> Vec<(Bytes, LeaseId)> {
+        let state = self.shared.state.read();
+        state.leases.attached(from).take(limit).collect()
+    }
+
     /// Stops counting at `limit`.
     pub fn count_lease_keys(&self, id: LeaseId, limit: usize) -> usize {
         self.shared.state.read().leases.keys(id).take(limit).count()

@@ -164,6 +164,13 @@ impl Admin for AdminService {
         let changes = changes.await.map_err(wire)?;
         Ok(Response::new(pb::DeclareAuthResponse { changes }))
     }
+
+    async fn brief(&self, request: Request<pb::BriefRequest>) -> Answer<pb::BriefResponse> {
+        self.service
+            .brief(&request.get_ref().status)
+            .map_err(wire)?;
+        Ok(Response::new(pb::BriefResponse {}))
+    }
 }
 
 fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {

@@ -15,7 +15,7 @@ use super::receive::{Pieces, RequestBody, receive};
 use super::reply::Payload;
 use super::seats::Seat;
 use super::streams::{Answers, Requests, Streamed};
-use super::{gateway, grpc, http_routes};
+use super::{console, gateway, grpc, http_routes};
 use crate::kv::Caller;
 use crate::service::budget::{Held, SMALL_BYTES};
 use crate::service::{Client, Status};
@@ -63,6 +63,11 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// Metadata of a call that may change nothing. It is added here; a client that sends it binds only
+/// itself.
+pub(super) const READ_ONLY: &str = "quorate-read-only";
+const READ_ONLY_NAME: HeaderName = HeaderName::from_static(READ_ONLY);
 
 /// What a client port serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,11 +119,26 @@ impl Connection {
         let token = metadata
             .get(TOKEN)
             .or_else(|| metadata.get(header::AUTHORIZATION));
-        let Some(token) = token.map(HeaderValue::as_bytes) else {
-            return Cow::Borrowed(&self.client);
+        let client = match token.map(HeaderValue::as_bytes) {
+            None => Cow::Borrowed(&self.client),
+            Some(token) => {
+                let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
+                Cow::Owned(self.client.with_token(token).await)
+            }
         };
-        let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
-        Cow::Owned(self.client.with_token(token).await)
+        if metadata.contains_key(READ_ONLY_NAME) {
+            return Cow::Owned(client.into_owned().read_only());
+        }
+        client
+    }
+
+    /// Every request passes here first, whatever it speaks: a page can send gRPC too.
+    fn restricted(&self, mut head: request::Parts) -> request::Parts {
+        if console::is_read_only(self, &head) {
+            head.headers
+                .insert(READ_ONLY_NAME, HeaderValue::from_static("true"));
+        }
+        head
     }
 
     /// Begins a call that is a stream.
@@ -312,6 +332,7 @@ async fn exchange(
     mut respond: SendResponse<Bytes>,
 ) {
     let (head, body) = request.into_parts();
+    let head = connection.restricted(head);
     if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
         return grpc::serve(connection, head, body, respond).await;
     }
@@ -395,6 +416,7 @@ where
 {
     let answer = |head: request::Parts, body: Incoming| async move {
         seat.asked();
+        let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
         let answer = seated(connection, seat, answer).await;
         // A large one has yet to be sent.

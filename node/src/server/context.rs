@@ -2,7 +2,6 @@
 
 use super::methods::Methods;
 use super::origin::Hosts;
-use super::reflection::Reflection;
 use super::seats::connections_max;
 use super::secure::HANDSHAKES_MAX;
 use super::spans::Spans;
@@ -88,7 +87,6 @@ pub struct Context {
     pub(super) settings: Arc<Settings>,
     /// TLS handshakes that may begin.
     pub(super) handshakes: Arc<Semaphore>,
-    pub(super) reflection: Reflection,
     pub(super) spans: Option<Spans>,
     pub(super) shutdown: CancellationToken,
 }
@@ -109,7 +107,6 @@ impl Context {
             tls,
             settings: Arc::clone(service.settings()),
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
-            reflection: Reflection::default(),
             shutdown,
             service,
         }

@@ -2,9 +2,10 @@
 //!
 //! Must not know: frames, what a call means.
 
+use super::context::Context;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
-use super::{auth, convert, health, txn_wire};
+use super::{auth, convert, health, inspect, txn_wire};
 use crate::kv::{Alarm, AlarmKind, Compact, LeaseId, Revision};
 use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
@@ -16,11 +17,12 @@ use quorate_api::moment::Moment;
 use quorate_api::{v3electionpb, v3lockpb};
 
 pub(super) async fn answer(
-    service: &Service,
+    context: &Context,
     call: Call<'_>,
     rpc: Rpc,
     message: Bytes,
 ) -> Result<Bytes, Status> {
+    let service = &*context.service;
     let header = |revision| Some(convert::header(&service.member(), revision));
     match rpc {
         Rpc::Range => {
@@ -74,6 +76,7 @@ pub(super) async fn answer(
         | Rpc::MoveLeader
         | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
         Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
+        Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),
         Rpc::RangeStream
@@ -259,9 +262,12 @@ async fn provenance(
         Rpc::Changes => {
             let request: history::ChangesRequest = decode(message)?;
             let limit = convert::limit(request.limit);
-            let changes = call.changes(request.key, limit).await?;
+            let (changes, compacted) = call.changes(request.key, limit).await?;
             let changes = changes.iter().map(convert::change).collect();
-            encode(&history::ChangesResponse { changes })
+            encode(&history::ChangesResponse {
+                changes,
+                compact_revision: compacted.0,
+            })
         }
         _ => not_unary(),
     }

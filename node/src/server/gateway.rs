@@ -3,7 +3,7 @@
 //!
 //! Must not know: any message or call in particular.
 
-use super::connection::Connection;
+use super::connection::{Connection, READ_ONLY};
 use super::frame::{Message, messages};
 use super::methods::{Kind, Method};
 use super::receive::{Pieces, receive, split};
@@ -116,10 +116,9 @@ async fn streamed(
 
 /// Makes the call for which a connection has become a WebSocket.
 pub(super) async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<()> {
-    let method = connection
-        .context
-        .methods
-        .find_json(route(head.uri.path())?)?;
+    let path = head.uri.path();
+    let route = route(path.strip_prefix("/console").unwrap_or(path))?;
+    let method = connection.context.methods.find_json(route)?;
     let mut metadata = metadata(&head.headers);
     metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
     let call = |messages| {
@@ -168,7 +167,7 @@ fn error_line(status: &Status) -> String {
 
 fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
     let found = method.descriptor();
-    Ok(found.expect("methods with a path in the gateway are etcd's"))
+    Ok(found.expect("methods with a path in the gateway have descriptors"))
 }
 
 /// Room for the largest request in base64.
@@ -188,7 +187,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Status> {
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let renamed = headers.iter().filter_map(|(name, value)| {
         let name = match name.as_str() {
-            name @ ("authorization" | "grpc-timeout") => name,
+            name @ ("authorization" | "grpc-timeout" | READ_ONLY) => name,
             name => name.strip_prefix("grpc-metadata-")?,
         };
         Some((HeaderName::try_from(name).ok()?, value.clone()))

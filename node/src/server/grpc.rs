@@ -137,7 +137,12 @@ pub(super) async fn call(
     // They may be many times larger than they were on the wire, and the answer may take long.
     drop(headers);
     let service = &connection.context.service;
-    let mut answer = pin!(dispatch::answer(service, call, rpc, message.bytes));
+    let mut answer = pin!(dispatch::answer(
+        &connection.context,
+        call,
+        rpc,
+        message.bytes
+    ));
     match timeout {
         Some(timeout) => service.within(timeout, answer.as_mut()).await,
         None => answer.await,

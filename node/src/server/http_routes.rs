@@ -4,22 +4,22 @@
 //! answered with JSON that says what happened and what to do.
 //! Must not know: gRPC, HTTP versions.
 
+use super::browse_routes::{children, history, revision_at};
 use super::connection::{Connection, Surface, collect};
 use super::percent;
 use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong_method};
 use super::receive::{Pieces, Unreceived};
 use super::reply::{self, KeyValueJson, Payload, Problem, textual};
-use super::{gateway, info, openapi, probes, sse};
+use super::{console, gateway, info, openapi, probes, sse};
 use crate::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyChange, LeaseId, Put,
-    RangeRequest, Revision, Txn, TxnOp, TxnOpResult,
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
+    Revision, Txn, TxnOp, TxnOpResult,
 };
 use crate::service::{Call, Code, Probe, Status, Terms, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request};
-use quorate_api::moment::{self, Moment};
 use serde::{Deserialize, Serialize};
 
 /// Keys in one list, unless `limit` asks for fewer or more.
@@ -52,7 +52,7 @@ pub(super) async fn answer(
 ) -> Response<Payload> {
     let context = &*connection.context;
     let hosts = &context.config.hosts;
-    let (route, answer) = match hosts.admit(head, connection.is_secure) {
+    let (route, answer) = match admit(connection, head) {
         Ok(()) if connection.surface == Surface::Grpc => {
             let remedy = "Ask at an address in --listen-client-http-urls of this member.";
             (
@@ -78,6 +78,14 @@ pub(super) async fn answer(
     response
 }
 
+fn admit(connection: &Connection, head: &request::Parts) -> Result<(), Problem> {
+    let hosts = &connection.context.config.hosts;
+    if !console::is_link(head) {
+        hosts.admit_origin(head)?;
+    }
+    hosts.admit_name(head, connection.is_secure)
+}
+
 /// The answer, and the label of the route that gave it.
 async fn routed(
     connection: &Connection,
@@ -86,6 +94,9 @@ async fn routed(
 ) -> (&'static str, Result<Response<Payload>, Problem>) {
     let context = &*connection.context;
     let path = head.uri.path();
+    if console::owns(path) {
+        return ("/console", console::answer(connection, head, body).await);
+    }
     if let Some(route) = gateway::route(path).filter(|_| context.config.gateway) {
         return (
             "/v3",
@@ -109,6 +120,7 @@ async fn routed(
                 get(head, || Ok(reply::json(StatusCode::OK, &document))),
             )
         }
+        "/children" => ("/children", children(call, head).await),
         "/key" | "/key/" => ("/key", list(call, head).await),
         _ if path == "/livez" || path.starts_with("/livez/") => {
             ("/livez", probes::probe(context, head, Probe::Live).await)
@@ -138,7 +150,8 @@ fn unknown_path(path: &str) -> Problem {
     }
     Problem::missing(
         format!("there is nothing at {path}"),
-        "Known paths: /key/NAME, /key?prefix=TEXT, /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
+        "Known paths: /console/, /key/NAME, /key?prefix=TEXT, /children?prefix=TEXT, \
+         /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
          /status, /health, /livez, /readyz, /version, /metrics, /openapi.json, /v3/…; \
          gRPC is served at --listen-client-urls.",
     )
@@ -434,59 +447,6 @@ async fn delete_key(
     .await
 }
 
-#[derive(Serialize)]
-struct ChangeJson {
-    revision: i64,
-    time: String,
-    author: String,
-    change: &'static str,
-    version: i64,
-    value_bytes: u64,
-}
-
-impl From<&KeyChange> for ChangeJson {
-    fn from(change: &KeyChange) -> Self {
-        Self {
-            revision: change.revision.0,
-            time: moment::shown(change.unix_ms),
-            author: change.author.to_string(),
-            change: match change.version {
-                0 => "delete",
-                1 => "create",
-                _ => "put",
-            },
-            version: change.version,
-            value_bytes: change.value_bytes,
-        }
-    }
-}
-
-#[derive(Serialize)]
-struct HistoryJson {
-    changes: Vec<ChangeJson>,
-}
-
-/// `/history/{key}?limit=…`
-async fn history(
-    call: Call<'_>,
-    head: &request::Parts,
-    encoded: &str,
-) -> Result<Response<Bytes>, Problem> {
-    get(head, || Ok(()))?;
-    let key = percent::decode(encoded).map_err(|bad| malformed("path", head, bad))?;
-    let mut limit = LIST_DEFAULT;
-    for (name, value) in query(head)? {
-        match name.as_str() {
-            "limit" => limit = number(&name, &value, 1, LIST_MAX)?,
-            _ => return Err(unknown_parameter(&name, "limit")),
-        }
-    }
-    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let changes = call.changes(key.into(), limit).await?;
-    let changes = changes.iter().map(ChangeJson::from).collect();
-    Ok(reply::json(StatusCode::OK, &HistoryJson { changes }))
-}
-
 /// `/key?prefix=…&limit=…&after=…`
 async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
     if head.method != Method::GET {
@@ -558,13 +518,4 @@ fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
         Interval::Between { end, .. } => Interval::Between { start, end },
         Interval::Key(_) | Interval::From(_) => Interval::From(start),
     })
-}
-
-async fn revision_at(call: Call<'_>, moment: &[u8]) -> Result<Revision, Problem> {
-    let moment: Result<Moment, _> = String::from_utf8_lossy(moment).parse();
-    let moment = moment.map_err(|error| {
-        Problem::bad(error.to_string(), "A plus sign in a query is written %2B.")
-    })?;
-    let unix_ms = moment.unix_ms(call.unix_ms());
-    Ok(call.revision_at(unix_ms).await?)
 }

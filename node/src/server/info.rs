@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::reply;
-use crate::service::{Member, MemberStatus};
+use crate::service::{Member, MemberStatus, Standing};
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use quorate_api::limits::{ETCD_CLUSTER_VERSION, ETCD_STORAGE_VERSION, ETCD_VERSION};
@@ -52,6 +52,7 @@ struct StatusJson<'a> {
     applied_index: u64,
     durable_index: u64,
     last_index: u64,
+    last_term: u64,
     config_index: u64,
     config_settled: bool,
     revision: i64,
@@ -59,6 +60,12 @@ struct StatusJson<'a> {
     keys: u64,
     db_size_bytes: u64,
     db_size_in_use_bytes: u64,
+    /// Absent without a limit.
+    quota_bytes: Option<u64>,
+    disk_bytes: u64,
+    disk_free_bytes: u64,
+    /// Why it does not serve as it should, with alarms.
+    errors: Vec<String>,
     inflight_requests: usize,
     members: Vec<MemberJson<'a>>,
 }
@@ -78,7 +85,10 @@ struct MemberJson<'a> {
 }
 
 pub(super) fn status(context: &Context) -> Response<Bytes> {
-    let standing = context.service.standing();
+    status_of(context, &context.service.standing())
+}
+
+pub(super) fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
     let (member, stored) = (&standing.member, &standing.stored);
     let body = StatusJson {
         name: &context.config.name,
@@ -97,6 +107,7 @@ pub(super) fn status(context: &Context) -> Response<Bytes> {
         applied_index: member.applied,
         durable_index: member.durable,
         last_index: member.last,
+        last_term: member.last_term,
         config_index: member.membership_index,
         config_settled: member.membership_settled,
         revision: stored.map_or(0, |stored| stored.revision.0),
@@ -104,6 +115,10 @@ pub(super) fn status(context: &Context) -> Response<Bytes> {
         keys: stored.map_or(0, |stored| stored.keys),
         db_size_bytes: stored.map_or(0, |stored| stored.size_bytes),
         db_size_in_use_bytes: stored.map_or(0, |stored| stored.in_use_bytes),
+        quota_bytes: standing.quota_bytes,
+        disk_bytes: standing.disk.total_bytes,
+        disk_free_bytes: standing.disk.free_bytes,
+        errors: standing.errors(),
         inflight_requests: standing.inflight_requests,
         members: member
             .members

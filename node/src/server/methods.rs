@@ -47,6 +47,7 @@ pub(super) enum Rpc {
     Resign,
     RevisionAt,
     Changes,
+    Inspect(InspectRpc),
     HealthCheck,
     HealthWatch,
     Reflection,
@@ -73,6 +74,18 @@ pub(super) enum AuthRpc {
     RoleRevokePermission,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InspectRpc {
+    Children,
+    Search,
+    Render,
+    Leases,
+    Claims,
+    Rights,
+    Overview,
+    SlowRequests,
+}
+
 /// How often each side speaks, as the label `grpc_type` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -81,13 +94,15 @@ pub(super) enum Kind {
     BidiStream,
 }
 
+use AuthRpc::*;
+use InspectRpc::*;
 use Kind::{BidiStream, ServerStream, Unary};
 
 type Row = (&'static str, Kind, Rpc, &'static str);
 
 macro_rules! rows {
-    ($($service:literal { $($name:ident: $kind:ident $rpc:ident $(($auth:ident))? $gateway:literal;)* })*) => {
-        &[$($((concat!("/", $service, "/", stringify!($name)), $kind, Rpc::$rpc $((AuthRpc::$auth))?, $gateway),)*)*]
+    ($($service:literal { $($name:ident: $kind:ident $rpc:ident $(($inner:ident))? $gateway:literal;)* })*) => {
+        &[$($((concat!("/", $service, "/", stringify!($name)), $kind, Rpc::$rpc $(($inner))?, $gateway),)*)*]
     };
 }
 
@@ -159,8 +174,18 @@ const METHODS: &[Row] = rows! {
         Resign: Unary Resign "/election/resign";
     }
     "quorate.history.v1.History" {
-        RevisionAt: Unary RevisionAt "";
-        Changes: Unary Changes "";
+        RevisionAt: Unary RevisionAt "/history/revision";
+        Changes: Unary Changes "/history/changes";
+    }
+    "quorate.inspect.v1.Inspect" {
+        Children: Unary Inspect(Children) "/inspect/children";
+        Search: Unary Inspect(Search) "/inspect/search";
+        Render: Unary Inspect(Render) "/inspect/render";
+        Leases: Unary Inspect(Leases) "/inspect/leases";
+        Claims: Unary Inspect(Claims) "/inspect/claims";
+        Rights: Unary Inspect(Rights) "/inspect/rights";
+        Overview: Unary Inspect(Overview) "/inspect/overview";
+        SlowRequests: Unary Inspect(SlowRequests) "/inspect/slow";
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";

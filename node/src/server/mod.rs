@@ -8,7 +8,8 @@
 //!
 //! Reading order: `listeners`, `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`,
 //! `frame`, `dispatch`, `streams`, `convert`, `txn_wire`, `watch_wire`, `health`, `origin`,
-//! `gateway`, `websocket`, `http_routes`, `probes`, `info`, `spans`, `monitor_port`, `admin`.
+//! `gateway`, `websocket`, `http_routes`, `browse_routes`, `inspect`, `console`, `probes`, `info`,
+//! `spans`, `monitor_port`, `admin`.
 //! Must not know: what a request means; that is for `service`.
 //! Caveat: connections are handed out in turn, so a thread with few but busy ones may be the
 //! slowest; spreading streams instead would cost a hand-over per request.
@@ -17,8 +18,10 @@ mod admin;
 mod admin_port;
 mod auth;
 mod bdp;
+mod browse_routes;
 mod client_io;
 mod connection;
+mod console;
 mod context;
 mod convert;
 mod dispatch;
@@ -28,6 +31,7 @@ mod grpc;
 mod health;
 mod http_routes;
 mod info;
+mod inspect;
 mod listeners;
 mod methods;
 mod monitor_port;

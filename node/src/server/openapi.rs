@@ -12,6 +12,7 @@ const ROUTES: &[[&str; 5]] = &[
     ["/key/{key}", "put", "key ttl If-Match If-None-Match", "Changed", "Writes a key"],
     ["/key/{key}", "delete", "key If-Match", "Changed", "Deletes a key"],
     ["/key", "get", "prefix! after limit serializable keys_only revision at", "Listed", "Lists keys"],
+    ["/children", "get", "prefix delimiter from limit revision at", "Children", "One level of the keys, as a tree"],
     ["/history/{key}", "get", "key limit", "History", "When a key was changed, and by whom"],
     ["/watch/{key}", "get", "key revision prev_kv Last-Event-ID", "text/event-stream", "Follows a key"],
     ["/watch", "get", "prefix! revision prev_kv Last-Event-ID", "text/event-stream", "Follows keys"],
@@ -30,7 +31,9 @@ const OBJECTS: &[[&str; 2]] = &[
     ["Value", "value value_base64"],
     ["Changed", "key key_base64 deleted lease revision"],
     ["Listed", "kvs count more revision"],
-    ["History", "changes"],
+    ["Children", "revision children next next_base64"],
+    ["Child", "key key_base64 is_folder keys bytes mod_revision is_partial"],
+    ["History", "changes compact_revision"],
     ["Change", "revision time author change version value_bytes"],
     ["Problem", "code message remedy"],
 ];
@@ -38,10 +41,14 @@ const OBJECTS: &[[&str; 2]] = &[
 /// A name has the same type wherever it stands.
 fn type_of(name: &str) -> Value {
     match name {
-        "serializable" | "keys_only" | "prev_kv" | "verbose" | "more" => json!({"type": "boolean"}),
+        "serializable" | "keys_only" | "prev_kv" | "verbose" | "more" | "is_folder"
+        | "is_partial" => json!({"type": "boolean"}),
         "revision" | "create_revision" | "mod_revision" | "version" | "ttl" | "limit" | "count"
-        | "deleted" | "value_bytes" => json!({"type": "integer", "format": "int64"}),
+        | "deleted" | "value_bytes" | "keys" | "bytes" | "compact_revision" => {
+            json!({"type": "integer", "format": "int64"})
+        }
         "kvs" => list_of(&reference("KeyValue")),
+        "children" => list_of(&reference("Child")),
         "changes" => list_of(&reference("Change")),
         _ => json!({"type": "string"}),
     }

@@ -81,14 +81,9 @@ impl Hosts {
         }
     }
 
-    /// Refuses what a page of another origin asks, and on a connection without TLS what is asked by
-    /// a name that is not ours.
-    pub(super) fn admit(&self, head: &request::Parts, is_secure: bool) -> Result<(), Problem> {
-        let asked = head.uri.authority().cloned().or_else(|| {
-            let host = head.headers.get(header::HOST)?;
-            Authority::try_from(host.as_bytes()).ok()
-        });
-        if is_across_origins(&head.headers, asked.as_ref()) && self.listed_origin(head).is_none() {
+    /// Refuses what a page of another origin asks.
+    pub(super) fn admit_origin(&self, head: &request::Parts) -> Result<(), Problem> {
+        if is_across_origins(head) && self.listed_origin(head).is_none() {
             return Err(Problem::forbidden(
                 StatusCode::FORBIDDEN,
                 "a web page of another origin asked this, through the browser of its reader",
@@ -96,11 +91,16 @@ impl Hosts {
                  origin in --cors. Nothing was changed.",
             ));
         }
+        Ok(())
+    }
+
+    /// On a connection without TLS, refuses what is asked by a name that is not ours.
+    pub(super) fn admit_name(&self, head: &request::Parts, is_secure: bool) -> Result<(), Problem> {
         let is_held_to_names = self.is_listed || is_browser(&head.headers);
         if is_secure || self.any || !is_held_to_names {
             return Ok(());
         }
-        let name = asked.as_ref().map(host).unwrap_or_default();
+        let name = asked(head).as_ref().map(host).unwrap_or_default();
         if self.is_ours(&name) {
             return Ok(());
         }
@@ -125,7 +125,21 @@ fn host(authority: &Authority) -> String {
     host.to_ascii_lowercase()
 }
 
-fn is_across_origins(headers: &HeaderMap, asked: Option<&Authority>) -> bool {
+fn asked(head: &request::Parts) -> Option<Authority> {
+    head.uri.authority().cloned().or_else(|| {
+        let host = head.headers.get(header::HOST)?;
+        Authority::try_from(host.as_bytes()).ok()
+    })
+}
+
+/// Whether a page of this member has made the request. Browsers name the origin of all but a plain
+/// `GET`.
+pub(super) fn is_from_own_page(head: &request::Parts) -> bool {
+    head.headers.contains_key(header::ORIGIN) && !is_across_origins(head)
+}
+
+fn is_across_origins(head: &request::Parts) -> bool {
+    let headers = &head.headers;
     let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
     if !matches!(site, None | Some(b"same-origin" | b"none")) {
         return true;
@@ -134,7 +148,7 @@ fn is_across_origins(headers: &HeaderMap, asked: Option<&Authority>) -> bool {
         let origin = std::str::from_utf8(origin.as_bytes()).ok();
         // "null", of a page without an origin, is another one too.
         let origin = origin.and_then(|origin| origin.split_once("://"));
-        !origin.is_some_and(|(_, from)| asked.is_some_and(|asked| asked == from))
+        !origin.is_some_and(|(_, from)| asked(head).is_some_and(|asked| asked == from))
     })
 }
 
@@ -162,7 +176,10 @@ mod tests {
             request = request.header(*name, *value);
         }
         let (head, ()) = request.body(()).unwrap().into_parts();
-        match hosts.admit(&head, is_secure) {
+        match hosts
+            .admit_origin(&head)
+            .and_then(|()| hosts.admit_name(&head, is_secure))
+        {
             Ok(()) => 200,
             Err(problem) => problem.status.as_u16(),
         }

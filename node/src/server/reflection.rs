@@ -11,7 +11,7 @@ use h2::server::SendResponse;
 use http::{HeaderMap, Response, request};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 use tonic::service::Routes;
 use tower::ServiceExt;
 
@@ -23,20 +23,12 @@ const DESCRIPTORS_BYTES: usize = 128 << 10;
 
 /// tonic's reflection service, made once: reading all descriptors takes a millisecond of a thread
 /// that serves.
-#[derive(Default)]
-pub(super) struct Reflection(OnceLock<Result<Routes, Status>>);
-
-impl Reflection {
-    fn routes(&self) -> Result<Routes, Status> {
-        let made = self.0.get_or_init(|| {
-            reflection_routes().map_err(|error| {
-                let text = format!("quorate: the descriptors are unreadable: {error}");
-                Status::new(Code::Internal, text)
-            })
-        });
-        made.clone()
-    }
-}
+static ROUTES: LazyLock<Result<Routes, Status>> = LazyLock::new(|| {
+    reflection_routes().map_err(|error| {
+        let text = format!("quorate: the descriptors are unreadable: {error}");
+        Status::new(Code::Internal, text)
+    })
+});
 
 fn reflection_routes() -> Result<Routes, tonic_reflection::server::Error> {
     let builder = || {
@@ -62,7 +54,7 @@ pub(super) async fn serve(
     let ready = async {
         let room = connection.client.unsent.wait(DESCRIPTORS_BYTES).await;
         let room = room.ok_or(errors::TOO_MANY_REQUESTS)?;
-        Ok((room, connection.context.reflection.routes()?))
+        Ok((room, ROUTES.clone()?))
     };
     let (_room, routes) = match ready.await {
         Ok(ready) => ready,

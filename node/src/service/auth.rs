@@ -176,12 +176,12 @@ impl Call<'_> {
     }
 
     pub async fn users(self) -> Result<(Revision, Vec<String>), Status> {
-        let (revision, auth) = self.read_auth(Asked::AuthManagement).await?;
+        let (revision, auth) = self.read_auth(Asked::AuthListing).await?;
         Ok((revision, auth.user_names()))
     }
 
     pub async fn roles(self) -> Result<(Revision, Vec<String>), Status> {
-        let (revision, auth) = self.read_auth(Asked::AuthManagement).await?;
+        let (revision, auth) = self.read_auth(Asked::AuthListing).await?;
         Ok((revision, auth.roles.keys().cloned().collect()))
     }
 

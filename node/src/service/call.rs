@@ -87,6 +87,13 @@ impl Config {
     }
 }
 
+/// What an operator has last said about the cluster. To a member it is text.
+#[derive(Clone)]
+pub(super) struct Briefing {
+    pub status: Arc<str>,
+    pub at_ms: u64,
+}
+
 pub struct Service {
     pub(super) config: Config,
     pub(super) handle: Handle,
@@ -104,6 +111,7 @@ pub struct Service {
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) timers: Timers,
+    pub(super) briefing: Mutex<Option<Briefing>>,
     /// It has caught up since its start, or has waited long enough for that.
     pub(super) is_awake: AtomicBool,
     /// What the smallest write would have added that was refused for want of room, and would be
@@ -130,6 +138,7 @@ impl Service {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             compared: Mutex::default(),
             hub: Mutex::default(),
+            briefing: Mutex::default(),
             is_awake: AtomicBool::new(false),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
@@ -154,6 +163,7 @@ impl Service {
                 Identity::Anonymous | Identity::Node => None,
             },
             has_bad_token: false,
+            is_read_only: false,
             caller,
             received: Share::new(&self.admission.received),
             unsent: Share::new(&self.admission.unsent),
@@ -236,6 +246,7 @@ pub struct Client {
     pub(super) caller: Caller,
     pub(super) credentials: Option<Credentials>,
     pub(super) has_bad_token: bool,
+    pub(super) is_read_only: bool,
     /// What is here of its requests.
     pub(crate) received: Arc<Share>,
     /// Answers that it has not taken.
@@ -249,6 +260,15 @@ impl Client {
     /// Who makes the calls.
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// The same client, which may change nothing, whoever it is.
+    #[must_use]
+    pub fn read_only(self) -> Self {
+        Self {
+            is_read_only: true,
+            ..self
+        }
     }
 
     /// Who is remembered as the one who changed something.

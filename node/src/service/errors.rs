@@ -174,6 +174,11 @@ pub const AWAITS_AUTH: Status = Status::fixed(
 );
 
 /// The member starts, or installs a snapshot.
+pub const READ_ONLY: Status = Status::fixed(
+    Code::PermissionDenied,
+    "quorate: the console of this member is read-only (--console=read-only)",
+);
+
 pub const STATE_NOT_OPEN: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member is still opening its state",

@@ -20,8 +20,13 @@ impl Call<'_> {
         Ok(service.reader()?.revision_at(unix_ms))
     }
 
-    /// The last changes of a key, the newest first; at most `limit`.
-    pub async fn changes(self, key: Bytes, limit: usize) -> Result<Vec<KeyChange>, Status> {
+    /// The last changes of a key, the newest first; at most `limit`. With them the point of
+    /// compaction, before which nothing can be read; 0 if there never was one.
+    pub async fn changes(
+        self,
+        key: Bytes,
+        limit: usize,
+    ) -> Result<(Vec<KeyChange>, Revision), Status> {
         let interval = Interval::Key(key.clone());
         let _room = self.enter(Asked::Changes(&interval)).await?;
         if key.is_empty() {
@@ -29,7 +34,12 @@ impl Call<'_> {
         }
         let reader = self.client.fresh_reader(Asked::Changes(&interval)).await?;
         // Each change is read from disk.
-        let changes = move || Ok(reader.history(&key, limit)?);
+        let changes = move || {
+            Ok((
+                reader.history(&key, limit)?,
+                reader.compact_revision().max(Revision(0)),
+            ))
+        };
         self.client.away(changes).await
     }
 }

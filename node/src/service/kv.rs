@@ -8,7 +8,7 @@ use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::maintenance::Shortage;
 use super::permissions::Asked;
-use super::timers::Timed;
+use super::timers::{Phase, Stopwatch, Timed};
 use crate::env::within;
 use crate::kv::{
     Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
@@ -16,6 +16,7 @@ use crate::kv::{
     quota, validate,
 };
 use crate::member::{MemberStatus, RequestError};
+use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,19 +43,18 @@ impl Call<'_> {
         make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let _room = self.enter(Asked::Range(&request)).await?;
-        let service = &self.client.service;
-        let started_ns = service.clock.monotonic_ns();
-        let answer = range(self.client, request, make).await;
-        self.client.time(Timed::Range, started_ns, &answer);
+        let mut watch =
+            Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
+        let answer = range(self.client, &mut watch, request, make).await;
+        watch.stop(Timed::Range, &answer);
         answer
     }
 
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
         let _room = self.enter(Asked::Put(&put)).await?;
-        let service = &self.client.service;
-        let started_ns = service.clock.monotonic_ns();
-        let answer = write_put(self.client, put).await;
-        self.client.time(Timed::Put, started_ns, &answer);
+        let mut watch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
+        let answer = write_put(self.client, &mut watch, put).await;
+        watch.stop(Timed::Put, &answer);
         answer
     }
 
@@ -63,10 +63,10 @@ impl Call<'_> {
         delete: DeleteRange,
     ) -> Result<(Revision, DeleteRangeResult), Status> {
         let _room = self.enter(Asked::DeleteRange(&delete)).await?;
-        let service = &self.client.service;
-        let started_ns = service.clock.monotonic_ns();
-        let answer = write_delete(self.client, delete).await;
-        self.client.time(Timed::DeleteRange, started_ns, &answer);
+        let mut watch =
+            Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
+        let answer = write_delete(self.client, &mut watch, delete).await;
+        watch.stop(Timed::DeleteRange, &answer);
         answer
     }
 
@@ -74,14 +74,17 @@ impl Call<'_> {
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
         let _room = self.enter(Asked::Txn(&txn)).await?;
         let service = &self.client.service;
-        let started_ns = service.clock.monotonic_ns();
+        let mut watch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
         let (kind, answer) = if txn.is_read_only() {
-            (Timed::ReadonlyTxn, read_txn(self.client, txn).await)
+            (
+                Timed::ReadonlyTxn,
+                read_txn(self.client, &mut watch, txn).await,
+            )
         } else {
-            (Timed::Txn, write_txn(self.client, txn).await)
+            (Timed::Txn, write_txn(self.client, &mut watch, txn).await)
         };
-        self.client.time(kind, started_ns, &answer);
+        watch.stop(kind, &answer);
         answer
     }
 
@@ -91,9 +94,9 @@ impl Call<'_> {
         let _room = self.enter(Asked::Compact).await?;
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
-        let started_ns = service.clock.monotonic_ns();
+        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
         let answer = propose(self.client, Op::Compact(compact)).await;
-        self.client.time(Timed::Compaction, started_ns, &answer);
+        watch.stop(Timed::Compaction, &answer);
         answer?;
         let mut reader = service.reader()?;
         while physical && !reader.is_compacted_physically(revision) {
@@ -108,6 +111,7 @@ impl Call<'_> {
 
 async fn range<T: Send + 'static>(
     client: &Client,
+    watch: &mut Stopwatch<'_>,
     request: RangeRequest,
     make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
@@ -119,23 +123,32 @@ async fn range<T: Send + 'static>(
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() {
+        watch.enter(Phase::Read);
         return Ok(make(reader.range(&request)?, &member));
     }
+    watch.enter(Phase::Room);
     let room = room(client, &reader, &request).await?;
+    watch.enter(Phase::Read);
     let work = move || Ok(make(reader.range(&request)?, &member));
     answer(client, room, work).await
 }
 
-async fn write_put(client: &Client, put: Put) -> Result<(Revision, PutResult), Status> {
+async fn write_put(
+    client: &Client,
+    watch: &mut Stopwatch<'_>,
+    put: Put,
+) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
     count_put(service, &put);
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     let _room = if put.prev_kv {
+        watch.enter(Phase::Room);
         room_for_write(client, &put).await?
     } else {
         None
     };
+    watch.enter(Phase::Quorum);
     match propose(client, Op::Put(put)).await? {
         (revision, Response::Put(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -144,44 +157,60 @@ async fn write_put(client: &Client, put: Put) -> Result<(Revision, PutResult), S
 
 async fn write_delete(
     client: &Client,
+    watch: &mut Stopwatch<'_>,
     delete: DeleteRange,
 ) -> Result<(Revision, DeleteRangeResult), Status> {
     let service = &client.service;
     service.metrics.server.delete_ops.inc();
     validate::delete_range(&delete)?;
     let _room = if delete.prev_kv {
+        watch.enter(Phase::Room);
         room_for_write(client, &delete).await?
     } else {
         None
     };
+    watch.enter(Phase::Quorum);
     match propose(client, Op::DeleteRange(delete)).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
-async fn write_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), Status> {
+async fn write_txn(
+    client: &Client,
+    watch: &mut Stopwatch<'_>,
+    txn: Txn,
+) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
     service.check_quota(quota::txn_cost(&txn)).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
     if let Some(reader) = service.handle.reader() {
         reader.check_scans(&txn)?;
     }
+    watch.enter(Phase::Room);
     let _room = room_for_write(client, &txn).await?;
+    watch.enter(Phase::Quorum);
     match propose(client, Op::Txn(txn)).await? {
         (revision, Response::Txn(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
-async fn read_txn(client: &Client, txn: Txn) -> Result<(Revision, TxnResult), Status> {
+async fn read_txn(
+    client: &Client,
+    watch: &mut Stopwatch<'_>,
+    txn: Txn,
+) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
+    watch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
+    watch.enter(Phase::Room);
     let reader = client.reader(Asked::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     let mut room = room(client, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
+    watch.enter(Phase::Read);
     answer(client, room, move || Ok(reader.txn(&txn)?)).await
 }
 
@@ -342,6 +371,19 @@ impl Service {
             quota_bytes,
         })
     }
+}
+
+fn first_key(txn: &Txn) -> Bytes {
+    let of_op = |op: &TxnOp| match op {
+        TxnOp::Range(RangeRequest { interval, .. })
+        | TxnOp::DeleteRange(DeleteRange { interval, .. }) => Some(interval.start().clone()),
+        TxnOp::Put(put) => Some(put.key.clone()),
+        TxnOp::Txn(_) | TxnOp::Empty => None,
+    };
+    let compared = txn.compare.first().map(|it| it.interval.start().clone());
+    compared
+        .or_else(|| txn.success.iter().find_map(of_op))
+        .unwrap_or_default()
 }
 
 fn count_put(service: &Service, put: &Put) {

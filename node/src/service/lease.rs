@@ -4,7 +4,7 @@ use super::call::Call;
 use super::errors::{self, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Asked;
-use super::timers::Timed;
+use super::timers::{Phase, Stopwatch, Timed};
 use crate::kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 use bytes::Bytes;
 
@@ -36,9 +36,9 @@ impl Call<'_> {
             .max(0)
             .cast_unsigned()
             .max((3 * service.config.election_ms).div_ceil(2000));
-        let began_ns = service.clock.monotonic_ns();
+        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
         let answer = propose(self.client, Op::Lease(LeaseOp::Grant { id, ttl })).await;
-        self.client.time(Timed::LeaseGrant, began_ns, &answer);
+        watch.stop(Timed::LeaseGrant, &answer);
         match answer? {
             (revision, Response::Lease { id, ttl }) => Ok((revision, id, ttl)),
             (_, other) => Err(mismatch(&other)),
@@ -48,9 +48,9 @@ impl Call<'_> {
     /// Ends a lease, and deletes its keys in one revision.
     pub async fn revoke(self, id: LeaseId) -> Result<Revision, Status> {
         let _room = self.enter(Asked::Revoke(id)).await?;
-        let began_ns = self.client.service.clock.monotonic_ns();
+        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
         let answer = propose(self.client, Op::Lease(LeaseOp::Revoke(id))).await;
-        self.client.time(Timed::LeaseRevoke, began_ns, &answer);
+        watch.stop(Timed::LeaseRevoke, &answer);
         Ok(answer?.0)
     }
 

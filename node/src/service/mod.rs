@@ -7,7 +7,7 @@
 //! shape of a request.
 //!
 //! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
-//! `history`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//! `history`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
 //! Must not know: messages, frames, HTTP, Raft, disks, and no time but that of `env::Clock`.
 
 mod admin;
@@ -21,6 +21,7 @@ mod election;
 pub mod errors;
 mod health;
 mod history;
+mod inspect;
 mod kv;
 mod lease;
 mod maintenance;
@@ -40,12 +41,14 @@ pub use call::{ApiVersion, Call, Client, Config, Service, Terms};
 pub use election::Claim;
 pub use errors::{Code, Status};
 pub use health::{Check, Probe};
+pub use inspect::{ListedClaim, ListedLease, Rights};
 pub use lease::TimeToLive;
 pub use maintenance::{Shortage, Standing};
 pub use overload::{
     INFLIGHT_REQUESTS_MAX, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX,
 };
 pub use range_stream::Pages;
+pub use timers::SlowRequest;
 pub use watch::WatchStream;
 pub use watchers::types::{News, SharedEvent, Watch, WatchResponse};
 

@@ -30,6 +30,9 @@ pub(super) enum Asked<'a> {
     Watch(&'a Interval),
     Changes(&'a Interval),
     RevisionAt,
+    /// Each is shown what it may read.
+    Browse,
+    SlowRequests,
     Grant,
     Revoke(LeaseId),
     KeepAlive(LeaseId),
@@ -51,7 +54,9 @@ pub(super) enum Asked<'a> {
     },
     User(&'a str),
     Role(&'a str),
-    /// Changing users and roles, listing them, switching auth on and off.
+    /// Listing users or roles.
+    AuthListing,
+    /// Changing users and roles, switching auth on and off.
     AuthManagement,
 }
 
@@ -73,12 +78,47 @@ impl<'a> Asked<'a> {
             | Self::AuthStatus { has_token: true }
             | Self::Grant
             | Self::RevisionAt
+            | Self::Browse
             | Self::MemberList
             | Self::Status
             | Self::Alarms => Access::AnyUser,
-            Self::Compact | Self::MemberChange | Self::Maintenance | Self::AuthManagement => {
-                Access::Root
-            }
+            Self::Compact
+            | Self::MemberChange
+            | Self::Maintenance
+            | Self::SlowRequests
+            | Self::AuthListing
+            | Self::AuthManagement => Access::Root,
+        }
+    }
+
+    fn may_change_something(self) -> bool {
+        match self {
+            Self::Txn(txn) => !txn.is_read_only(),
+            Self::Put(_)
+            | Self::DeleteRange(_)
+            | Self::Compact
+            | Self::Grant
+            | Self::Revoke(_)
+            | Self::KeepAlive(_)
+            | Self::MemberChange
+            | Self::Maintenance
+            | Self::AuthManagement => true,
+            Self::Range(_)
+            | Self::Watch(_)
+            | Self::Changes(_)
+            | Self::RevisionAt
+            | Self::Browse
+            | Self::SlowRequests
+            | Self::TimeToLive { .. }
+            | Self::Leases
+            | Self::MemberList
+            | Self::Status
+            | Self::Alarms
+            | Self::Authenticate
+            | Self::AuthStatus { .. }
+            | Self::User(_)
+            | Self::Role(_)
+            | Self::AuthListing => false,
         }
     }
 
@@ -162,6 +202,9 @@ impl<'a> Call<'a> {
     /// Lets the call in, or refuses it. Every call of etcd's API begins here.
     pub(super) async fn enter(self, asked: Asked<'_>) -> Result<Admitted<'a>, Status> {
         let room = self.admit(asked.served_by())?;
+        if self.client.is_read_only && asked.may_change_something() {
+            return Err(errors::READ_ONLY);
+        }
         self.client.permit(asked).await?;
         Ok(room)
     }

@@ -1,12 +1,40 @@
-//! How long each kind of request takes, and a line in the log for one that is slow.
+//! How long each kind of request takes, and a record of those that were slow, with their phases.
 
 use super::call::Client;
 use super::errors::Status;
+use crate::env::locks::Mutex;
+use crate::kv::Caller;
 use crate::metrics::{RequestTimer, ServerMetrics};
+use bytes::Bytes;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Under overload every request is slow.
 const COMPLAINT_PAUSE_MS: u64 = 1000;
+const SLOW_REQUESTS_MAX: usize = 100;
+const SLOW_KEY_BYTES_MAX: usize = 256;
+
+/// What a request is doing.
+#[derive(Clone, Copy)]
+pub(super) enum Phase {
+    Check,
+    /// Waits for memory to hold its answer.
+    Room,
+    /// Waits for a quorum, and for this member to apply what that has committed.
+    Quorum,
+    Read,
+}
+
+#[derive(Clone, Debug)]
+pub struct SlowRequest {
+    pub unix_ms: u64,
+    pub kind: &'static str,
+    pub key: Bytes,
+    pub caller: Caller,
+    pub error: Option<Status>,
+    /// Checking, waiting for room, waiting for a quorum, reading.
+    pub phases_ns: [u64; 4],
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Timed {
@@ -36,6 +64,7 @@ pub(super) struct Timers {
     requests: [RequestTimer; NAMES.len()],
     ranges: RequestTimer,
     quiet_until_ms: AtomicU64,
+    slow: Mutex<VecDeque<SlowRequest>>,
 }
 
 impl Timers {
@@ -47,15 +76,54 @@ impl Timers {
                 failure: metrics.range_duration.with_label_values(&["false"]),
             },
             quiet_until_ms: AtomicU64::new(0),
+            slow: Mutex::default(),
         }
+    }
+
+    /// The newest first.
+    pub(super) fn slow(&self) -> Vec<SlowRequest> {
+        self.slow.lock().iter().cloned().collect()
+    }
+
+    fn keep(&self, request: SlowRequest) {
+        let mut slow = self.slow.lock();
+        slow.truncate(SLOW_REQUESTS_MAX - 1);
+        slow.push_front(request);
     }
 }
 
-impl Client {
-    /// Notes that a request which began then has got this answer.
-    pub(super) fn time<T>(&self, kind: Timed, began_ns: u64, answer: &Result<T, Status>) {
-        let (service, timers) = (&self.service, &self.service.timers);
-        let seconds = service.clock.seconds_since(began_ns);
+/// The time of one request.
+pub(super) struct Stopwatch<'a> {
+    client: &'a Client,
+    key: Bytes,
+    phase: Phase,
+    since_ns: u64,
+    phases_ns: [u64; 4],
+}
+
+impl<'a> Stopwatch<'a> {
+    /// `key`: the first that the request names.
+    pub(super) fn start(client: &'a Client, phase: Phase, key: Bytes) -> Self {
+        Self {
+            client,
+            key,
+            phase,
+            since_ns: client.service.clock.monotonic_ns(),
+            phases_ns: [0; 4],
+        }
+    }
+
+    pub(super) fn enter(&mut self, phase: Phase) {
+        let now_ns = self.client.service.clock.monotonic_ns();
+        self.phases_ns[self.phase as usize] += now_ns.saturating_sub(self.since_ns);
+        (self.phase, self.since_ns) = (phase, now_ns);
+    }
+
+    /// Notes that the request has got this answer.
+    pub(super) fn stop<T>(mut self, kind: Timed, answer: &Result<T, Status>) {
+        self.enter(self.phase);
+        let (service, timers) = (&self.client.service, &self.client.service.timers);
+        let seconds = self.phases_ns.iter().sum::<u64>() as f64 / 1e9;
         timers.requests[kind as usize].observe(answer.is_ok(), seconds);
         if kind == Timed::Range {
             timers.ranges.observe(answer.is_ok(), seconds);
@@ -63,6 +131,16 @@ impl Client {
         if seconds * 1000.0 <= service.config.slow_request_ms as f64 {
             return;
         }
+        let (kind, caller) = (NAMES[kind as usize], &self.client.caller);
+        timers.keep(SlowRequest {
+            unix_ms: service.unix_ms(),
+            kind,
+            // A slice would keep the whole request in memory.
+            key: Bytes::copy_from_slice(&self.key[..self.key.len().min(SLOW_KEY_BYTES_MAX)]),
+            caller: caller.clone(),
+            error: answer.as_ref().err().cloned(),
+            phases_ns: self.phases_ns,
+        });
         let now_ms = service.now_ms();
         let pause = |until_ms| (until_ms <= now_ms).then_some(now_ms + COMPLAINT_PAUSE_MS);
         let quiet = &timers.quiet_until_ms;
@@ -70,7 +148,6 @@ impl Client {
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, pause)
             .is_ok()
         {
-            let (kind, caller) = (NAMES[kind as usize], &self.caller);
             // The first words are those that tools for etcd look for.
             tracing::warn!(kind, seconds, ?caller, "request stats: a request took long");
         }

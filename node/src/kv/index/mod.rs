@@ -17,7 +17,7 @@ use crate::storage::revision_log::Location;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use tree::Tree;
-pub use tree::Want;
+pub use tree::{Piece, Survey, Want};
 
 /// One version of a key. 40 bytes: there may be very many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -363,6 +363,15 @@ impl Index {
         mut visit: impl FnMut(Entry<'_>) -> ControlFlow<()>,
     ) {
         let _ = self.tree.visit_back(before, want, &mut visit);
+    }
+
+    /// Hands over the keys of an interval in order, until `take` breaks.
+    pub fn survey(
+        &self,
+        survey: Survey<'_>,
+        mut take: impl FnMut(Piece<'_>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        self.tree.survey(survey, &mut take)
     }
 
     pub fn count(&self, interval: &Interval) -> u64 {

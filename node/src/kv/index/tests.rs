@@ -1,6 +1,6 @@
 //! The index against an ordered map of version lists, under random changes.
 
-use super::{Index, Version, Want};
+use super::{Index, Piece, Survey, Version, Want};
 use crate::kv::types::Interval;
 use crate::storage::revision_log::Location;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 type Model = BTreeMap<Vec<u8>, Vec<Version>>;
 
 fn location(main: i64) -> Location {
-    Location::new(1, main.unsigned_abs() * 8, 64)
+    Location::new(1, main.unsigned_abs() * 8, 64 + main as u32 % 7 * 8)
 }
 
 /// What a change does to one key.
@@ -135,6 +135,76 @@ fn all(index: &Index, from: &[u8], want: Want) -> Vec<(Vec<u8>, Vec<Version>)> {
     found
 }
 
+/// Keys and their bytes at a revision, and how many keys were looked at for that.
+fn surveyed(index: &Index, from: &[u8], end: Option<&[u8]>, revision: i64) -> ([u64; 2], usize) {
+    let survey = Survey {
+        from,
+        end,
+        revision,
+        takes_sums: true,
+    };
+    let (mut sum, mut looked_at) = ([0, 0], 0);
+    let _ = index.survey(survey, |piece| {
+        let [keys, bytes] = match piece {
+            Piece::Many { keys, bytes } => [keys, bytes],
+            Piece::One(entry) => {
+                looked_at += 1;
+                entry
+                    .at(revision)
+                    .map_or([0, 0], |it| [1, it.location.disk_bytes().into()])
+            }
+        };
+        sum = [sum[0] + keys, sum[1] + bytes];
+        ControlFlow::Continue(())
+    });
+    (sum, looked_at)
+}
+
+fn compare_surveys(index: &Index, model: &Model, from: &[u8], end: Option<&[u8]>, revision: i64) {
+    let is_inside = |key: &[u8]| from <= key && end.is_none_or(|end| key < end);
+    for revision in [
+        revision,
+        revision.saturating_add(revision / 8 * 7),
+        i64::MAX,
+    ] {
+        let inside = model.iter().filter(|(key, _)| is_inside(key));
+        let then = inside.filter_map(|(_, all)| all.iter().rfind(|it| it.main <= revision));
+        let sizes = then
+            .filter(|it| !it.is_deletion())
+            .map(|it| it.location.disk_bytes());
+        let expected = [sizes.clone().count() as u64, sizes.map(u64::from).sum()];
+        let (found, _) = surveyed(index, from, end, revision);
+        assert_eq!(found, expected, "{from:?} to {end:?} at {revision}");
+    }
+}
+
+#[test]
+fn a_survey_looks_only_at_the_edges_and_at_what_has_changed_since() {
+    let (mut index, mut model) = (Index::default(), Model::new());
+    for main in 1..=20_000 {
+        change(
+            &mut index,
+            &mut model,
+            format!("{main:05}").as_bytes(),
+            main,
+            Change::Put,
+        );
+    }
+    change(&mut index, &mut model, b"07000", 20_001, Change::Delete);
+    change(
+        &mut index,
+        &mut model,
+        b"1",
+        20_002,
+        Change::DeleteFrom(None),
+    );
+    for (revision, keys, looked_at_max) in [(20_002, 9_900, 128), (20_000, 19_901, 10_200)] {
+        let ([found, _], looked_at) = surveyed(&index, b"00100", Some(b"3"), revision);
+        assert_eq!(found, keys);
+        assert!(looked_at <= looked_at_max, "{looked_at} at {revision}");
+    }
+}
+
 fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision: i64) {
     let expected: Vec<_> = model.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
     assert_eq!(all(index, &[], Want::All), expected);
@@ -152,7 +222,9 @@ fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision
         index.live(),
         model.values().filter(|v| alive(v)).count() as u64
     );
+    compare_surveys(index, model, &[], None, revision);
     for (a, b) in probes {
+        compare_surveys(index, model, a, Some(b), revision);
         let between = Interval::Between {
             start: Bytes::copy_from_slice(a),
             end: Bytes::copy_from_slice(b),

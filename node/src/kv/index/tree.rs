@@ -1,6 +1,6 @@
-//! A B+tree of keys that counts, per subtree, the living ones and those with something to compact.
-//! No parent pointers and no unsafe code: changes go down by recursion and bring the difference of
-//! the counts back up.
+//! A B+tree of keys that counts, per subtree, the living ones, their bytes, and those with
+//! something to compact. No parent pointers and no unsafe code: changes go down by recursion and
+//! bring the difference of the counts back up.
 //!
 //! A deletion of an interval is noted at the highest nodes that lie inside of it, so that it costs
 //! O(log n) however many keys die. It is passed down when something below is about to change, and
@@ -8,6 +8,10 @@
 //!
 //! Caveat: a node that became small is merged with a neighbour when both fit into one, but never
 //! refilled from a large one; so nodes may be a quarter full in the worst case.
+
+mod survey;
+
+pub use survey::{Piece, Survey};
 
 use super::{Entry, Version, Versions};
 use std::ops::{AddAssign, ControlFlow, Sub};
@@ -39,6 +43,8 @@ struct Counts {
     all: isize,
     live: isize,
     stale: isize,
+    /// Of the records of the living ones.
+    bytes: i64,
 }
 
 impl Counts {
@@ -47,6 +53,7 @@ impl Counts {
             all: 1,
             live: key.is_alive().into(),
             stale: key.is_stale().into(),
+            bytes: i64::from(key.is_alive()) * i64::from(key.latest.location.disk_bytes()),
         }
     }
 }
@@ -56,6 +63,7 @@ impl AddAssign for Counts {
         self.all += other.all;
         self.live += other.live;
         self.stale += other.stale;
+        self.bytes += other.bytes;
     }
 }
 
@@ -67,6 +75,7 @@ impl Sub for Counts {
             all: self.all - other.all,
             live: self.live - other.live,
             stale: self.stale - other.stale,
+            bytes: self.bytes - other.bytes,
         }
     }
 }
@@ -76,6 +85,8 @@ struct Subtree {
     /// At or below every key in it and above every key before it. Ignored for the first child.
     low: Box<[u8]>,
     counts: Counts,
+    /// No version in it is of a later revision: from this one on, `counts` are what they are now.
+    newest: i64,
     /// Ended whatever lived in it; the node does not know yet. Nothing in it lives.
     deletion: Option<Box<Version>>,
     node: Node,
@@ -206,9 +217,14 @@ impl Subtree {
             Node::Leaf(keys) => keys.iter().for_each(|key| counts += Counts::of(key)),
             Node::Inner(children) => children.iter().for_each(|child| counts += child.counts),
         }
+        let newest = match &node {
+            Node::Leaf(keys) => keys.iter().map(|key| key.latest.main).max(),
+            Node::Inner(children) => children.iter().map(|child| child.newest).max(),
+        };
         Self {
             low,
             counts,
+            newest: newest.unwrap_or(0),
             deletion: None,
             node,
         }
@@ -240,16 +256,19 @@ impl Subtree {
                     let versions = &mut keys[at];
                     let before = Counts::of(versions);
                     versions.push(make(Some(&versions.latest)));
+                    self.newest = self.newest.max(versions.latest.main);
                     (Counts::of(versions) - before, None)
                 }
                 Err(at) => {
                     let versions = Versions::new(key, make(None));
+                    self.newest = self.newest.max(versions.latest.main);
                     (Counts::of(&versions), insert_key(keys, at, versions))
                 }
             },
             Node::Inner(children) => {
                 let at = child_of(children, key);
                 let (change, split) = children[at].upsert(key, make);
+                self.newest = self.newest.max(children[at].newest);
                 let split = split.and_then(|right| insert_child(children, at + 1, right));
                 (change, split)
             }
@@ -267,10 +286,11 @@ impl Subtree {
         if before.live == 0 {
             return Counts::default();
         }
+        self.newest = self.newest.max(deletion.main);
         match &mut self.node {
             _ if from.is_none() && end.is_none() => {
                 self.deletion = Some(Box::new(*deletion));
-                self.counts.live = 0;
+                (self.counts.live, self.counts.bytes) = (0, 0);
                 self.counts.stale = self.counts.all;
             }
             Node::Leaf(keys) => {
@@ -472,6 +492,7 @@ fn merge_small(children: &mut Vec<Subtree>, at: usize) {
     let into = &mut children[left];
     into.pass_deletion_down();
     into.counts += right.counts;
+    into.newest = into.newest.max(right.newest);
     match (&mut into.node, right.node) {
         (Node::Leaf(left), Node::Leaf(right)) => {
             left.reserve_exact(right.len());

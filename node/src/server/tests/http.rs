@@ -87,10 +87,14 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
             "change": change, "version": version, "value_bytes": bytes})
     };
     let history = get(&served, "/history/a").await;
-    let expected = json!({"changes": [change(4, "delete", 0, 0), change(2, "create", 1, 5)]});
+    let expected = json!({"changes": [change(4, "delete", 0, 0), change(2, "create", 1, 5)],
+        "compact_revision": 0});
     assert_eq!((history.status, history.json()), (200, expected));
     let last = get(&served, "/history/a?limit=1").await.json();
-    assert_eq!(last, json!({"changes": [change(4, "delete", 0, 0)]}));
+    assert_eq!(
+        last,
+        json!({"changes": [change(4, "delete", 0, 0)], "compact_revision": 0})
+    );
     assert_eq!(get(&served, "/key/b?at=10m").await.json()["value"], "6");
     let before = get(&served, "/key/b?at=1970-01-01T00:00:00Z").await;
     assert_eq!(before.status, 404, "nothing had been written");

@@ -1,0 +1,122 @@
+//! A value as people read it: JSON, and the objects that Kubernetes stores, as JSON and as YAML.
+//!
+//! Anybody may have written the value, so size and depth of what is made of it are bounded.
+//! Must not know: where the value comes from.
+
+use crate::kubernetes;
+use serde_json::Value;
+
+/// Most values in one document: each takes hundreds of bytes here, and two where it is stored.
+pub(crate) const VALUES_MAX: usize = 100_000;
+
+/// A value that has been understood.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Document {
+    value: Value,
+    kind: Option<String>,
+}
+
+/// Why a value that looks like a document cannot be shown as one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreadable {
+    #[error("the API server has encrypted this object, and only it has the key: ask kubectl")]
+    Encrypted,
+    #[error("{0} is a kind that this version of Quorate does not know: ask kubectl")]
+    UnknownKind(String),
+    #[error("this begins like an object of Kubernetes, and is none")]
+    Malformed,
+    #[error("this has more than {VALUES_MAX} parts, too many to lay out")]
+    TooLarge,
+}
+
+impl Document {
+    /// `None` for a value that is neither JSON nor an object of Kubernetes. Such an object has the
+    /// revision of its last change as its `resourceVersion`.
+    pub fn read(stored: &[u8], mod_revision: i64) -> Result<Option<Self>, Unreadable> {
+        let mut value = match stored {
+            [b'k', b'8', b's', 0, envelope @ ..] => kubernetes::decode(envelope)?,
+            _ if stored.starts_with(b"k8s:enc:") => return Err(Unreadable::Encrypted),
+            _ if matches!(stored.trim_ascii_start(), [b'{' | b'[', ..]) => match json(stored)? {
+                Some(value) => value,
+                None => return Ok(None),
+            },
+            _ => return Ok(None),
+        };
+        // Only an API server gives out UIDs: a manifest that somebody keeps here stays as it is.
+        let is_object = value["apiVersion"].is_string() && value["metadata"]["uid"].is_string();
+        let kind = value["kind"]
+            .as_str()
+            .filter(|_| is_object)
+            .map(str::to_owned);
+        if kind.is_some() {
+            value["metadata"]["resourceVersion"] = mod_revision.to_string().into();
+        }
+        Ok(Some(Self { value, kind }))
+    }
+
+    /// Of an object of Kubernetes.
+    pub fn kind(&self) -> Option<&str> {
+        self.kind.as_deref()
+    }
+
+    /// All of it, indented.
+    pub fn json(&self) -> String {
+        format!("{:#}\n", self.value)
+    }
+
+    /// As `kubectl get -o yaml` shows it: without the record of who manages which field.
+    pub fn yaml(mut self) -> String {
+        if self.kind.is_some()
+            && let Some(metadata) = self.value["metadata"].as_object_mut()
+        {
+            metadata.remove("managedFields");
+        }
+        serde_saphyr::to_string(&self.value).unwrap_or_else(|_| self.json())
+    }
+}
+
+/// `None` for what is not JSON.
+pub(crate) fn json(text: &[u8]) -> Result<Option<Value>, Unreadable> {
+    if text.iter().filter(|byte| b",{[".contains(byte)).count() > VALUES_MAX {
+        return Err(Unreadable::TooLarge);
+    }
+    Ok(serde_json::from_slice(text).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_is_laid_out_and_other_text_is_left_alone() {
+        let document = Document::read(br#" {"b":[1,"no"],"a":null}"#, 7).unwrap();
+        assert_eq!(document.unwrap().yaml(), "a: null\nb:\n- 1\n- \"no\"\n");
+        for other in [&b"hello"[..], b"{broken", b"12", b"", &[b'['; 10_000]] {
+            assert_eq!(Document::read(other, 7), Ok(None));
+        }
+    }
+
+    #[test]
+    fn a_custom_resource_has_its_revision_and_shows_its_managers_in_json_only() {
+        let stored =
+            br#"{"apiVersion":"a/v1","kind":"K","metadata":{"uid":"u","managedFields":[]}}"#;
+        let document = Document::read(stored, 7).unwrap().unwrap();
+        assert!(document.json().contains("managedFields"));
+        assert_eq!(
+            document.yaml(),
+            "apiVersion: a/v1\nkind: K\nmetadata:\n  resourceVersion: \"7\"\n  uid: u\n"
+        );
+    }
+
+    #[test]
+    fn what_cannot_be_shown_says_why() {
+        let flood = format!("[{}0]", "0,".repeat(VALUES_MAX));
+        for (stored, why) in [
+            (&b"k8s:enc:aescbc:v1:key:\x01"[..], Unreadable::Encrypted),
+            (b"k8s\0\xff", Unreadable::Malformed),
+            (flood.as_bytes(), Unreadable::TooLarge),
+        ] {
+            assert_eq!(Document::read(stored, 1), Err(why));
+        }
+    }
+}

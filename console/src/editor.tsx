@@ -1,0 +1,113 @@
+// Creating and editing a key. A save succeeds only over the version that the reader has seen.
+
+import { useState } from "preact/hooks";
+import { type Stored, missing, replace } from "./api";
+import { type Bytes, fromArray, fromHex, fromText, plainText, shown, toHex, typed } from "./bytes";
+import { Dialog, Field, type Fields, Problem } from "./parts";
+import { go } from "./route";
+import { Diff, comparable } from "./value";
+
+const FILE_BYTES_MAX = 16 << 20;
+
+interface Draft {
+  text: string;
+  isHex: boolean;
+}
+
+function draftOf(value: Bytes, isHex = false): Draft {
+  const text = isHex ? undefined : plainText(value);
+  return { text: text ?? toHex(value), isHex: text === undefined };
+}
+
+const valueOf = ({ text, isHex }: Draft) => (isHex ? fromHex(text) : fromText(text));
+
+/** Without `stored` it makes a new key that begins with `prefix`. */
+export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }) {
+  const [first] = useState(() => draftOf(props.stored?.value ?? ""));
+  const [draft, setDraft] = useState(first);
+  const [conflict, setConflict] = useState<{ theirs: Stored; mine: Bytes }>();
+  const [error, setError] = useState<Error>();
+
+  const save = async (fields: Fields) => {
+    const key = props.stored?.key ?? typed(fields.key);
+    const seen = conflict?.theirs.key === key ? conflict.theirs : (props.stored ?? missing(key));
+    const mine = valueOf(draft);
+    const theirs = await replace(seen, mine);
+    if (theirs) setConflict({ theirs, mine });
+    else go({ key });
+    return !theirs;
+  };
+  const redraft = async (make: () => Promise<Draft>) => {
+    setError(undefined);
+    await make().then(setDraft, setError);
+  };
+  const toggle = () =>
+    redraft(async () => {
+      const other = draftOf(valueOf(draft), !draft.isHex);
+      if (other.isHex === draft.isHex) throw new Error("These bytes are not plain text.");
+      return other;
+    });
+  const upload = (file?: File) =>
+    redraft(async () => {
+      if (!file) return draft;
+      if (file.size > FILE_BYTES_MAX) throw new Error("No member accepts a value of this size.");
+      return draftOf(fromArray(new Uint8Array(await file.arrayBuffer())));
+    });
+
+  return (
+    <Dialog
+      title={props.stored ? `Edit ${shown(props.stored.key, 80)}` : "New key"}
+      verb={conflict ? "Save mine instead" : "Save"}
+      act={save}
+      close={props.close}
+      isSticky={draft !== first}
+      isWide
+    >
+      {props.stored?.value?.startsWith("k8s") && (
+        <p class="note">
+          This is an object of Kubernetes. Change it with kubectl: what is saved here passes none of
+          the API server's checks.
+        </p>
+      )}
+      {!props.stored && (
+        <Field label="Key (\xNN for any byte)" name="key" value={shown(props.prefix ?? "")} />
+      )}
+      <label>
+        {draft.isHex ? "Value, in hexadecimal" : "Value"}
+        <textarea
+          rows={conflict ? 6 : 14}
+          wrap="off"
+          spellcheck={false}
+          value={draft.text}
+          onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
+        />
+      </label>
+      <div class="row">
+        <button type="button" onClick={toggle}>
+          Edit as {draft.isHex ? "text" : "hex"}
+        </button>
+        <label class="row">
+          From a file
+          <input type="file" onChange={(event) => upload(event.currentTarget.files?.[0])} />
+        </label>
+      </div>
+      <Problem error={error} />
+      {conflict && (
+        <>
+          <p class="note bad" role="alert">
+            Not saved:{" "}
+            {conflict.theirs.value === undefined
+              ? "somebody has deleted this key meanwhile."
+              : `somebody has written this key, at revision ${conflict.theirs.modRevision}.`}{" "}
+            Saving again replaces their lines (−) by yours (+).
+          </p>
+          <Diff
+            label="Theirs and mine"
+            before={comparable(conflict.theirs.value)}
+            after={comparable(conflict.mine)}
+          />
+        </>
+      )}
+    </Dialog>
+  );
+}

@@ -1,0 +1,27 @@
+// Numbers and times for people. The gateway sends 64-bit numbers as text, and leaves 0 out.
+
+export type Int = string | number | undefined;
+
+const grouped = new Intl.NumberFormat("en");
+
+export const int = (value: Int) => Number(value ?? 0);
+export const count = (value: Int) => grouped.format(int(value));
+export const counted = (value: Int, noun: string) =>
+  `${count(value)} ${noun}${int(value) === 1 ? "" : "s"}`;
+export const leaseId = (id: string) => BigInt.asUintN(64, BigInt(id)).toString(16);
+
+export function size(value: Int): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, int(value))) / 10));
+  const unit = ["B", "KiB", "MiB", "GiB", "TiB"][power];
+  return `${(int(value) / 1024 ** power).toFixed(power ? 1 : 0)}\u00a0${unit}`;
+}
+
+/** In the reader's time zone, as 2026-01-31 14:30:00. */
+export const time = (unixMs: Int) => new Date(int(unixMs)).toLocaleString("sv");
+
+export function duration(ms: number): string {
+  const s = Math.max(0, Math.floor(ms / 1000));
+  if (s < 60) return `${s} s`;
+  if (s < 3600) return `${Math.floor(s / 60)} min ${s % 60} s`;
+  return `${count(Math.floor(s / 3600))} h ${Math.floor(s / 60) % 60} min`;
+}

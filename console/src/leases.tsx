@@ -1,0 +1,203 @@
+// Leases with the time that remains, and locks with their queues.
+
+import { useState } from "preact/hooks";
+import { bytes, call, read, replace } from "./api";
+import { type Bytes, shown } from "./bytes";
+import { type Int, count, counted, duration, int, leaseId, time } from "./format";
+import { CHANGED } from "./history";
+import { useLoad, useTicks } from "./live";
+import { Badge, KeyLink, Problem, Table, useQuestion } from "./parts";
+import { useRights } from "./rights";
+
+interface Lease {
+  id: string;
+  ttl: Int;
+  remaining_ms?: Int;
+  key_count?: Int;
+  keys?: string[];
+  is_revocable?: boolean;
+}
+
+const KEYS_COUNTED = 10_000;
+
+function KeysOf({ lease: { keys = [], key_count } }: { lease: Lease }) {
+  const more = int(key_count) - keys.length;
+  return (
+    <ul>
+      {keys.map((key) => (
+        <li>
+          <KeyLink of={bytes(key)} />
+        </li>
+      ))}
+      {more > 0 && (
+        <li>
+          and {int(key_count) >= KEYS_COUNTED && "at least "}
+          {count(more)} more
+        </li>
+      )}
+    </ul>
+  );
+}
+
+export function Leases() {
+  const [pages, setPages] = useState<string[]>([]);
+  const from = pages.at(-1);
+  const ticks = useTicks(1000);
+  const { value, error, reload } = useLoad(
+    async (signal) => ({
+      ...(await call<{ leases?: Lease[]; next?: string }>("inspect/leases", { from }, signal)),
+      at: performance.now(),
+    }),
+    [from],
+    Math.floor(ticks / 2),
+  );
+  const [ask, dialog] = useQuestion(reload);
+  const remaining = (lease: Lease) => int(lease.remaining_ms) - (performance.now() - value!.at);
+  const revoke = (lease: Lease) =>
+    ask({
+      title: `Revoke lease ${leaseId(lease.id)}`,
+      verb: "Revoke",
+      toType: "revoke",
+      children: (
+        <>
+          <p>Its {counted(lease.key_count, "key")} will be deleted, and its owner is not told.</p>
+          <KeysOf lease={lease} />
+        </>
+      ),
+      act: () => call("lease/revoke", { ID: lease.id }),
+    });
+  return (
+    <div class="page">
+      <h1>Leases</h1>
+      <Problem error={error} />
+      <Table
+        label="Leases"
+        rows={value && (value.leases ?? [])}
+        empty="No leases here. A key that has one is deleted when its owner stops renewing it."
+        columns={{
+          Lease: (it) => <code>{leaseId(it.id)}</code>,
+          Remaining: (it) =>
+            it.remaining_ms === undefined ? (
+              "unknown"
+            ) : (
+              <div class="row">
+                <meter
+                  aria-label="Share that remains"
+                  max={int(it.ttl) * 1000}
+                  value={remaining(it)}
+                />
+                <span role="timer">{duration(remaining(it))}</span>
+              </div>
+            ),
+          Granted: (it) => duration(int(it.ttl) * 1000),
+          Keys: (it) => <KeysOf lease={it} />,
+          Actions:
+            !!value?.leases?.some((it) => it.is_revocable) &&
+            ((it) => it.is_revocable && <button onClick={() => revoke(it)}>Revoke</button>),
+        }}
+      />
+      <div class="row">
+        {from && <button onClick={() => setPages(pages.slice(0, -1))}>Previous</button>}
+        {value?.next && <button onClick={() => setPages([...pages, value.next!])}>Next</button>}
+      </div>
+      {dialog}
+    </div>
+  );
+}
+
+interface Claim {
+  key: Bytes;
+  lease: string;
+  create_revision: Int;
+  unix_ms: Int;
+  author?: string;
+}
+
+const CLAIM_PAGES_MAX = 25;
+const SHOWN_MAX = 50;
+
+/** By name, each in the order of its queue. */
+async function loadLocks(signal: AbortSignal) {
+  const locks = new Map<Bytes, Claim[]>();
+  const nameOf = (key: Bytes) => key.slice(0, key.lastIndexOf("/"));
+  let from: string | undefined = "";
+  for (let pages = 0; from !== undefined && pages < CLAIM_PAGES_MAX; pages++) {
+    const page: { claims?: Claim[]; next?: string } = await call(
+      "inspect/claims",
+      { from },
+      signal,
+    );
+    for (const claim of page.claims ?? []) {
+      const key = bytes(claim.key);
+      if (!locks.has(nameOf(key))) locks.set(nameOf(key), []);
+      locks.get(nameOf(key))!.push({ ...claim, key });
+    }
+    from = page.next;
+  }
+  // Of a queue that was cut off, the holder is not known.
+  if (from) locks.delete(nameOf(bytes(from)));
+  locks.forEach((queue) => queue.sort((a, b) => int(a.create_revision) - int(b.create_revision)));
+  return { locks: [...locks].slice(0, SHOWN_MAX), isCut: !!from || locks.size > SHOWN_MAX };
+}
+
+export function Locks({ changes }: { changes: number }) {
+  const { mayChangeKey } = useRights();
+  const { value, error } = useLoad(loadLocks, [], changes);
+  const [ask, dialog] = useQuestion();
+  const release = (name: Bytes, [holder, next]: Claim[]) =>
+    ask({
+      title: `Take ${shown(name, 80)} from its holder`,
+      verb: "Release",
+      toType: "release",
+      children: (
+        <p>
+          {holder.author || "Its holder"} is not stopped, and may go on working as if it held the
+          lock. {next ? `${next.author || "The next"} gets it at once.` : "Nobody waits for it."}
+        </p>
+      ),
+      async act() {
+        const now = await read(holder.key);
+        if (now.createRevision !== int(holder.create_revision) || (await replace(now)))
+          throw new Error(CHANGED);
+      },
+    });
+  return (
+    <div class="page">
+      <h1>Locks and elections</h1>
+      <Problem error={error} />
+      {value?.locks.length === 0 && (
+        <p class="dim">Nobody holds a lock or stands in an election.</p>
+      )}
+      {value?.locks.map(([name, queue]) => (
+        <>
+          <div class="row">
+            <h2 class="key">{shown(name, 200) || "(no name)"}</h2>
+            <span class="dim grows">{count(queue.length - 1)} waiting</span>
+            {mayChangeKey(queue[0].key) && (
+              <button onClick={() => release(name, queue)}>Release</button>
+            )}
+          </div>
+          <Table
+            label={`Queue of ${shown(name, 200)}`}
+            rows={queue.slice(0, SHOWN_MAX)}
+            columns={{
+              Place: (it) =>
+                it === queue[0] ? (
+                  <Badge tone="good">holds</Badge>
+                ) : (
+                  `waits, no. ${queue.indexOf(it)}`
+                ),
+              Who: (it) => it.author,
+              Since: (it) => time(it.unix_ms),
+              Key: (it) => <KeyLink of={it.key} />,
+            }}
+          />
+        </>
+      ))}
+      {value?.isCut && (
+        <p class="note">There are more than are shown here. Look for the others among the keys.</p>
+      )}
+      {dialog}
+    </div>
+  );
+}

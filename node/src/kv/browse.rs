@@ -1,0 +1,302 @@
+//! The keys as people look at them: one level of a tree, and a search.
+//!
+//! Both give a page of one revision for a bounded amount of work, and say where to go on.
+//! Must not know: who asks; only which keys it may see.
+
+use super::error::Error;
+use super::index::{Piece, Survey, Version};
+use super::range;
+use super::reader::Reader;
+use super::state::{CHUNK_ENTRIES, RevisionPin, Shared};
+use super::types::{Interval, Revision};
+use bytes::Bytes;
+use memchr::memmem::Finder;
+use std::ops::ControlFlow::{self, Break, Continue};
+
+pub const CHILDREN_MAX: usize = 1_000;
+/// A page ends behind the key that takes it beyond this.
+const PAGE_BYTES: usize = 256 << 10;
+/// Work for one page, some milliseconds. The unit is a look at a key, or at [`WORK_BYTES`] bytes.
+const WORK_MAX: usize = 100_000;
+const WORK_BYTES: usize = 128;
+/// The work of reading a value from disk, however short.
+const READ_WORK: usize = 64;
+
+/// Which page is wanted.
+#[derive(Clone, Debug, Default)]
+pub struct Browse {
+    pub prefix: Bytes,
+    /// The `next` of the page before.
+    pub from: Bytes,
+    /// 0, and whatever is too much, means [`CHILDREN_MAX`].
+    pub limit: usize,
+    pub revision: Revision,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    pub revision: Revision,
+    pub children: Vec<Child>,
+    pub next: Option<Bytes>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Child {
+    /// Of a folder: the prefix of all that is in it.
+    pub key: Bytes,
+    pub is_folder: bool,
+    pub keys: u64,
+    /// On disk, older versions not counted.
+    pub bytes: u64,
+    /// 0 for a folder.
+    pub mod_revision: Revision,
+    /// Counting was cut short.
+    pub is_partial: bool,
+}
+
+impl Child {
+    fn of(key: &[u8], version: &Version) -> Self {
+        Self {
+            key: Bytes::copy_from_slice(key),
+            keys: 1,
+            bytes: version.location.disk_bytes().into(),
+            mod_revision: Revision(version.main),
+            ..Self::default()
+        }
+    }
+}
+
+impl Reader {
+    /// What lies right below a prefix, of the keys in `visible`, which are disjoint and in order.
+    pub fn children(
+        &self,
+        browse: &Browse,
+        delimiter: &[u8],
+        visible: &[Interval],
+    ) -> Result<Page, Error> {
+        let mut scan = Scan::new(&self.shared, browse, visible)?;
+        let delimiter = Finder::new(delimiter);
+        let mut next = Some(scan.start());
+        while let Some(from) = next.take_if(|_| scan.has_room()) {
+            let mut first = None;
+            next = scan.keys(&from, |key, version| {
+                first = Some(Child::of(key, version));
+                Break(())
+            });
+            let Some(mut child) = first else { break };
+            next = match delimiter.find(&child.key[browse.prefix.len()..]) {
+                None => Interval::Key(child.key.clone()).end(),
+                Some(at) => {
+                    let len = browse.prefix.len() + at + delimiter.needle().len();
+                    child = scan.folder(Bytes::copy_from_slice(&child.key[..len]));
+                    Interval::prefix(child.key.clone()).end()
+                }
+            };
+            scan.add(child);
+        }
+        Ok(scan.page(next))
+    }
+
+    /// The keys that contain a text, and with `in_values` those whose values do.
+    pub fn search(
+        &self,
+        browse: &Browse,
+        (text, in_values): (&[u8], bool),
+        visible: &[Interval],
+    ) -> Result<Page, Error> {
+        let log = self.shared.log.pin();
+        let mut scan = Scan::new(&self.shared, browse, visible)?;
+        let text = Finder::new(text);
+        let mut next = Some(scan.start());
+        while let Some(from) = next.take_if(|_| scan.has_room()) {
+            // Values are read outside of the lock, so the scan stops at each.
+            let mut found = None;
+            next = scan.keys(&from, |key, version| {
+                let is_match = text.find(key).is_some();
+                if !is_match && !in_values {
+                    return Continue(());
+                }
+                found = Some((Child::of(key, version), *version, is_match));
+                Break(())
+            });
+            let Some((child, version, mut is_match)) = found else {
+                break;
+            };
+            if !is_match {
+                let (value, _) = range::read(&log, &version)?;
+                scan.left = scan
+                    .left
+                    .saturating_sub(READ_WORK + value.len() / WORK_BYTES);
+                is_match = text.find(&value).is_some();
+            }
+            next = Interval::Key(child.key.clone()).end();
+            if is_match {
+                scan.add(child);
+            }
+        }
+        Ok(scan.page(next))
+    }
+}
+
+/// A page while it is made.
+struct Scan<'a> {
+    shared: &'a Shared,
+    browse: &'a Browse,
+    visible: &'a [Interval],
+    revision: i64,
+    _pin: RevisionPin<'a>,
+    /// Of the prefix.
+    end: Option<Bytes>,
+    /// Work that may still be done.
+    left: usize,
+    children: Vec<Child>,
+    key_bytes: usize,
+}
+
+impl<'a> Scan<'a> {
+    fn new(shared: &'a Shared, browse: &'a Browse, visible: &'a [Interval]) -> Result<Self, Error> {
+        let state = shared.state.read();
+        let revision = state.resolve(browse.revision.0)?;
+        Ok(Self {
+            shared,
+            browse,
+            visible,
+            revision,
+            _pin: shared.pin(&state, revision),
+            end: Interval::prefix(browse.prefix.clone()).end(),
+            left: WORK_MAX,
+            children: Vec::new(),
+            key_bytes: 0,
+        })
+    }
+
+    fn start(&self) -> Bytes {
+        (&self.browse.from).max(&self.browse.prefix).clone()
+    }
+
+    fn has_room(&self) -> bool {
+        let limit = match self.browse.limit {
+            limit @ 1..CHILDREN_MAX => limit,
+            _ => CHILDREN_MAX,
+        };
+        self.children.len() < limit && self.key_bytes < PAGE_BYTES && self.left > 0
+    }
+
+    fn add(&mut self, child: Child) {
+        self.key_bytes += child.key.len();
+        self.children.push(child);
+    }
+
+    fn page(mut self, next: Option<Bytes>) -> Page {
+        // A page that is full to the last key is the last one.
+        self.left = 0;
+        let next = next.filter(|from| {
+            let mut has_more = false;
+            let paused = self.keys(from, |_, _| {
+                has_more = true;
+                Break(())
+            });
+            has_more || paused.is_some()
+        });
+        Page {
+            revision: Revision(self.revision),
+            children: self.children,
+            next,
+        }
+    }
+
+    /// Hands over the keys from `from` on until `take` breaks. Returns where to go on, if the work
+    /// for this page is used up before.
+    fn keys(
+        &mut self,
+        from: &[u8],
+        mut take: impl FnMut(&[u8], &Version) -> ControlFlow<()>,
+    ) -> Option<Bytes> {
+        let (end, revision) = (self.end.clone(), self.revision);
+        let survey = Survey {
+            from,
+            end: end.as_deref(),
+            revision,
+            takes_sums: false,
+        };
+        self.run(survey, |piece| match piece {
+            Piece::One(entry) => match entry.at(revision) {
+                Some(version) => take(entry.key(), version),
+                None => Continue(()),
+            },
+            Piece::Many { .. } => unreachable!("no sums were asked for"),
+        })
+    }
+
+    fn folder(&mut self, key: Bytes) -> Child {
+        let (end, revision) = (Interval::prefix(key.clone()).end(), self.revision);
+        let survey = Survey {
+            from: &key,
+            end: end.as_deref(),
+            revision,
+            takes_sums: true,
+        };
+        let (mut all_keys, mut all_bytes) = (0, 0);
+        let rest = self.run(survey, |piece| {
+            let (keys, bytes) = match piece {
+                Piece::Many { keys, bytes } => (keys, bytes),
+                Piece::One(entry) => entry
+                    .at(revision)
+                    .map_or((0, 0), |it| (1, it.location.disk_bytes().into())),
+            };
+            (all_keys, all_bytes) = (all_keys + keys, all_bytes + bytes);
+            Continue(())
+        });
+        Child {
+            key,
+            is_folder: true,
+            keys: all_keys.max(1),
+            bytes: all_bytes,
+            mod_revision: Revision(0),
+            is_partial: rest.is_some(),
+        }
+    }
+
+    /// Surveys what is visible, a chunk for each hold of the lock.
+    fn run(
+        &mut self,
+        survey: Survey<'_>,
+        mut take: impl FnMut(Piece<'_>) -> ControlFlow<()>,
+    ) -> Option<Bytes> {
+        let is_before = |it: &Interval| it.start() < survey.from && !it.contains(survey.from);
+        for visible in &self.visible[self.visible.partition_point(is_before)..] {
+            let visible_end = visible.end();
+            let end = survey.end.into_iter().chain(visible_end.as_deref()).min();
+            let mut from = Bytes::copy_from_slice(survey.from.max(visible.start()));
+            if end.is_some_and(|end| from >= end) {
+                break;
+            }
+            loop {
+                let (mut chunk, mut paused) = (0, None);
+                let part = Survey {
+                    from: &from,
+                    end,
+                    ..survey
+                };
+                let flow = self.shared.state.read().index.survey(part, |piece| {
+                    if let Piece::One(entry) = &piece {
+                        if chunk >= CHUNK_ENTRIES {
+                            paused = Some(Bytes::copy_from_slice(entry.key()));
+                            return Break(());
+                        }
+                        chunk += 1 + entry.key().len() / WORK_BYTES;
+                    }
+                    take(piece)
+                });
+                self.left = self.left.saturating_sub(chunk);
+                match paused {
+                    Some(key) if self.left == 0 => return Some(key),
+                    Some(key) => from = key,
+                    None if flow.is_break() => return None,
+                    None => break,
+                }
+            }
+        }
+        None
+    }
+}

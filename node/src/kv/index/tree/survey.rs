@@ -1,0 +1,80 @@
+//! What lived in an interval at a revision, without looking at keys where counts will do.
+//!
+//! A subtree that has not changed since that revision is known by its counts. So a survey costs
+//! O(log n), and as much again for each key that has changed since.
+
+use super::{Entry, Node, Subtree, Tree, Version, child_of, find};
+use std::ops::ControlFlow;
+
+#[derive(Clone, Copy)]
+pub struct Survey<'a> {
+    pub from: &'a [u8],
+    pub end: Option<&'a [u8]>,
+    pub revision: i64,
+    /// Whether [`Piece::Many`] will do. If not, only subtrees in which nothing lived are skipped.
+    pub takes_sums: bool,
+}
+
+pub enum Piece<'a> {
+    /// One key, which may or may not have lived.
+    One(Entry<'a>),
+    Many {
+        keys: u64,
+        bytes: u64,
+    },
+}
+
+impl Tree {
+    pub(in super::super) fn survey(
+        &self,
+        survey: Survey<'_>,
+        take: &mut impl FnMut(Piece<'_>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        self.root.survey(survey, None, take)
+    }
+}
+
+impl Subtree {
+    /// An empty `from` and no `end` stand for the edges of this subtree. `deletion`: of a node
+    /// above.
+    fn survey(
+        &self,
+        survey: Survey<'_>,
+        deletion: Option<&Version>,
+        take: &mut impl FnMut(Piece<'_>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let Survey { from, end, .. } = survey;
+        // A deletion above is later than the revision, or we would not have come down here.
+        if self.newest <= survey.revision {
+            let keys = self.live() as u64;
+            if keys == 0 {
+                return ControlFlow::Continue(());
+            }
+            if survey.takes_sums && from.is_empty() && end.is_none() {
+                let bytes = self.counts.bytes.cast_unsigned();
+                return take(Piece::Many { keys, bytes });
+            }
+        }
+        let deletion = self.deletion.as_deref().or(deletion);
+        match &self.node {
+            Node::Leaf(keys) => {
+                let place = |key| find(keys, key).unwrap_or_else(|at| at);
+                let inside = keys.get(place(from)..end.map_or(keys.len(), place));
+                let mut inside = inside.into_iter().flatten();
+                inside.try_for_each(|key| take(Piece::One(Entry::new(key, deletion))))
+            }
+            Node::Inner(children) => {
+                let first = child_of(children, from);
+                let last = end.map_or(children.len() - 1, |end| child_of(children, end));
+                (first..=last).try_for_each(|at| {
+                    let part = Survey {
+                        from: if at == first { from } else { &[] },
+                        end: end.filter(|_| at == last),
+                        ..survey
+                    };
+                    children[at].survey(part, deletion, take)
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Quorate's Inspect service: what people ask of a store, through the console or the command line.
+//!
+//! Any user may ask, and is shown what it may read.
+
+use super::call::{Briefing, Call, Service};
+use super::errors::{Code, Status};
+use super::maintenance::Standing;
+use super::permissions::Asked;
+use super::timers::SlowRequest;
+use crate::kv::{
+    Browse, Granted, Interval, KeyChange, LeaseId, Page, RangeRequest, Reader, Revision,
+};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use std::sync::Arc;
+
+const LEASES_MAX: usize = 100;
+const LEASE_KEYS_COUNTED: usize = 10_000;
+const LEASE_KEYS_SHOWN: usize = 5;
+/// Keys with a lease that are looked at for one page of claims.
+const LEASED_KEYS_MAX: usize = 2_000;
+/// Of a key of a lease no more is shown, and a longer one is no claim.
+const KEY_BYTES_MAX: usize = 1024;
+const BRIEFING_BYTES_MAX: usize = 256 << 10;
+
+pub struct ListedLease {
+    pub id: LeaseId,
+    pub ttl: u64,
+    pub remaining_ms: Option<u64>,
+    pub key_count: usize,
+    pub keys: Vec<Bytes>,
+    pub is_revocable: bool,
+}
+
+/// A place in the queue of a lock or an election.
+pub struct ListedClaim {
+    pub key: Bytes,
+    pub lease: LeaseId,
+    pub create_revision: Revision,
+    pub written: KeyChange,
+}
+
+pub struct Rights {
+    pub is_auth_enabled: bool,
+    pub user: Option<Arc<str>>,
+    pub granted: Granted,
+    pub is_read_only: bool,
+}
+
+impl Call<'_> {
+    /// One level of the keys, taken as a tree. An empty delimiter means `/`.
+    pub async fn children(self, browse: Browse, delimiter: Bytes) -> Result<Page, Status> {
+        let delimiter = Some(delimiter).filter(|it| !it.is_empty());
+        let delimiter = delimiter.unwrap_or(Bytes::from_static(b"/"));
+        self.browse(move |reader, visible| Ok(reader.children(&browse, &delimiter, visible)?))
+            .await
+    }
+
+    pub async fn search(
+        self,
+        browse: Browse,
+        text: Bytes,
+        in_values: bool,
+    ) -> Result<Page, Status> {
+        self.browse(move |reader, visible| {
+            Ok(reader.search(&browse, (&text, in_values), visible)?)
+        })
+        .await
+    }
+
+    /// Keys of the form that locks and elections use, and where the next page begins.
+    pub async fn claims(self, from: Bytes) -> Result<(Vec<ListedClaim>, Option<Bytes>), Status> {
+        self.browse(move |reader, visible| {
+            let (mut claims, mut next) = (Vec::new(), None);
+            let mut left = LEASED_KEYS_MAX;
+            for interval in visible {
+                let keys = reader.leased_keys(interval.start().max(&from), left + 1);
+                for (key, lease) in keys.into_iter().take_while(|it| interval.contains(&it.0)) {
+                    if left == 0 {
+                        next.get_or_insert(key);
+                    } else {
+                        left -= 1;
+                        claims.extend(claim(reader, key, lease)?);
+                    }
+                }
+            }
+            Ok((claims, next))
+        })
+        .await
+    }
+
+    async fn browse<T: Send + 'static>(
+        self,
+        look: impl FnOnce(&Reader, &[Interval]) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let _room = self.enter(Asked::Browse).await?;
+        let reader = self.client.fresh_reader(Asked::Browse).await?;
+        let granted = reader.granted(self.client.credentials.as_ref())?;
+        self.away(move || look(&reader, &granted.reads)).await
+    }
+
+    /// Leases from an ID on, and where the next page begins. Root is shown all, another user those
+    /// that have keys, all of which it may read.
+    pub async fn listed_leases(
+        self,
+        from: LeaseId,
+    ) -> Result<(Vec<ListedLease>, Option<LeaseId>), Status> {
+        let _room = self.enter(Asked::Browse).await?;
+        let client = self.client;
+        let reader = client.fresh_reader(Asked::Browse).await?;
+        let is_root = reader.granted(client.credentials.as_ref())?.is_root;
+        let mut ids = reader.lease_ids(from, LEASES_MAX + 1);
+        let next = ids.drain(ids.len().min(LEASES_MAX)..).next();
+        let listed = async |id| {
+            let (ttl, keys) = (
+                reader.lease(id)?.ttl,
+                reader.first_lease_keys(id, LEASE_KEYS_SHOWN),
+            );
+            let may_read = |key: &Bytes| {
+                let key = Interval::Key(key.clone());
+                client.authorize(&reader, Asked::Changes(&key)).is_ok()
+            };
+            let whole = Asked::TimeToLive {
+                id,
+                with_keys: true,
+            };
+            let is_shown = is_root
+                || !keys.is_empty()
+                    && keys.iter().all(may_read)
+                    && client.authorize(&reader, whole).is_ok();
+            let cut = |key: Bytes| key.slice(..key.len().min(KEY_BYTES_MAX));
+            is_shown.then_some(())?;
+            Some(ListedLease {
+                id,
+                ttl,
+                remaining_ms: client.service.handle.ask_lease(id, false).await,
+                key_count: reader.count_lease_keys(id, LEASE_KEYS_COUNTED),
+                keys: keys.into_iter().map(cut).collect(),
+                is_revocable: !client.is_read_only
+                    && client.authorize(&reader, Asked::Revoke(id)).is_ok(),
+            })
+        };
+        let leases = join_all(ids.into_iter().map(|id| listed(id))).await;
+        Ok((leases.into_iter().flatten().collect(), next))
+    }
+
+    pub async fn rights(self) -> Result<Rights, Status> {
+        let _room = self.enter(Asked::Status).await?;
+        let (reader, credentials) = (self.client.service.reader()?, &self.client.credentials);
+        Ok(Rights {
+            is_auth_enabled: reader.auth().status.enabled,
+            user: credentials.as_ref().map(|it| Arc::clone(&it.user)),
+            granted: reader.granted(credentials.as_ref())?,
+            is_read_only: self.client.is_read_only,
+        })
+    }
+
+    /// Where this member stands, and what its operator said how many ms ago.
+    pub async fn overview(self) -> Result<(Standing, Option<(Arc<str>, u64)>), Status> {
+        let service = &self.client.service;
+        let standing = self.status().await?;
+        let briefing = service.briefing.lock().clone();
+        let aged = |it: Briefing| (it.status, service.now_ms() - it.at_ms);
+        Ok((standing, briefing.map(aged)))
+    }
+
+    /// From how many ms on a request is slow, and the last such ones, the newest first.
+    pub async fn slow_requests(self) -> Result<(u64, Vec<SlowRequest>), Status> {
+        let _room = self.enter(Asked::SlowRequests).await?;
+        let service = &self.client.service;
+        Ok((service.config.slow_request_ms, service.timers.slow()))
+    }
+
+    /// Does long work for this call away from the threads that serve.
+    pub(crate) async fn away<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        self.client.away(work).await
+    }
+}
+
+impl Service {
+    /// Keeps what an operator says, for people to read.
+    pub fn brief(&self, status: &str) -> Result<(), Status> {
+        if status.len() > BRIEFING_BYTES_MAX {
+            let text = format!("quorate: the status has more than {BRIEFING_BYTES_MAX} bytes");
+            return Err(Status::new(Code::InvalidArgument, text));
+        }
+        let (status, at_ms) = (status.into(), self.now_ms());
+        *self.briefing.lock() = Some(Briefing { status, at_ms });
+        Ok(())
+    }
+}
+
+/// `None` for a key of another form, and for one that has gone meanwhile.
+fn claim(reader: &Reader, key: Bytes, lease: LeaseId) -> Result<Option<ListedClaim>, Status> {
+    if key.len() > KEY_BYTES_MAX || !key.ends_with(format!("/{:x}", lease.0).as_bytes()) {
+        return Ok(None);
+    }
+    let request = RangeRequest {
+        keys_only: true,
+        ..RangeRequest::new(Interval::Key(key.clone()))
+    };
+    let found = reader.range(&request)?.kvs.pop();
+    let written = reader.history(&key, 1)?.pop();
+    Ok(found.zip(written).map(|(found, written)| ListedClaim {
+        key,
+        lease,
+        create_revision: found.create_revision,
+        written,
+    }))
+}
