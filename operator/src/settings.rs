@@ -3,7 +3,7 @@
 //!
 //! PURE. Assumes a spec that was validated. Must not know: files, objects, what a flag means.
 
-use crate::crd::{AutoCompactionMode, KvClusterSpec, Plaintext, TlsMode};
+use crate::crd::{AutoCompactionMode, ConsoleMode, KvClusterSpec, Plaintext, TlsMode};
 use crate::quantity;
 use quorate_api::settings::{digest, known, write};
 use std::collections::BTreeMap;
@@ -33,6 +33,7 @@ pub fn hot(spec: &KvClusterSpec) -> Settings {
         .chain(auto_compaction(spec))
         .chain(client_plaintext(spec))
         .chain(await_auth(spec))
+        .chain(console(spec))
         .collect()
 }
 
@@ -73,6 +74,16 @@ fn client_plaintext(spec: &KvClusterSpec) -> Settings {
 fn await_auth(spec: &KvClusterSpec) -> Option<(String, String)> {
     let enabled = spec.auth.as_ref().is_some_and(|auth| auth.enabled);
     enabled.then(|| ("await-auth".to_owned(), "true".to_owned()))
+}
+
+/// The default is not written: a member of a version without a console would refuse the file.
+fn console(spec: &KvClusterSpec) -> Option<(String, String)> {
+    let mode = match spec.console {
+        ConsoleMode::Enabled => return None,
+        ConsoleMode::ReadOnly => "read-only",
+        ConsoleMode::Disabled => "off",
+    };
+    Some(("console".to_owned(), mode.to_owned()))
 }
 
 pub(crate) fn auto_compaction(spec: &KvClusterSpec) -> Settings {

@@ -81,6 +81,7 @@ pub fn validate(
     flags::check(spec, settings, &mut found);
     check_security(spec, &mut found);
     auth::check(spec, &mut found);
+    auth::check_client_secrets(&name, spec, &mut found);
     check_certificates(resource, record, &mut found);
     check_service(&spec.service, &mut found);
     check_unavailable(spec, &mut found);

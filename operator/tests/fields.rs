@@ -67,6 +67,11 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "cluster_is_new_unless_the_spec_adopts_one",
     ),
     (
+        "clientSecrets",
+        "kubernetes/certificates.rs",
+        "client_secrets_follow_the_credentials_and_go_with_their_entry",
+    ),
+    (
         "clusterDomain",
         "kubernetes/passes.rs",
         "member_addresses_use_the_domain_of_the_spec",

@@ -234,6 +234,39 @@ spec:
                 x-kubernetes-validations:
                 - message: exactly one of new, adopt
                   rule: "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1"
+              clientSecrets:
+                description: |-
+                  Copies of the Secret `<name>-client-credentials` in the shapes that hosted control planes
+                  ask for, kept current as certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
+                items:
+                  description: Credentials for one consumer.
+                  properties:
+                    format:
+                      description: |-
+                        Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
+                        key of the CA for clients, and so can be any user.
+                      enum:
+                      - Kamaji
+                      - HyperShift
+                      - VCluster
+                      - ClusterAPI
+                      type: string
+                    name:
+                      description: |-
+                        Name of the Secret. For `ClusterAPI`, the name of the Cluster: its Secrets are
+                        `<name>-etcd` and `<name>-apiserver-etcd-client`.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - format
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               clusterDomain:
                 description: |-
                   DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: none;
@@ -253,8 +286,18 @@ spec:
                 x-kubernetes-validations:
                 - message: set by the operator
                   rule: "!self.exists(k, k in ['admin-cert-allowed-cn','admin-cert-file','admin-key-file','admin-trusted-ca-file','admin-url','advertise-client-urls','cert-file','client-cert-auth','client-cert-optional','client-plaintext','data-dir','epoch','initial-advertise-peer-urls','initial-cluster','initial-cluster-state','key-file','listen-admin','listen-client-urls','listen-metrics-urls','listen-peer-urls','name','peer-cert-allowed-cn','peer-cert-file','peer-key-file','peer-trusted-ca-file','settings-file','trusted-ca-file'])"
-                - message: use spec.autoCompaction and spec.quotaBackendBytes
-                  rule: "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','quota-backend-bytes'])"
+                - message: use spec.autoCompaction and spec.quotaBackendBytes, and spec.console
+                  rule: "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','console','quota-backend-bytes'])"
+              console:
+                default: Enabled
+                description: |-
+                  The web console at `/console/` of the client port: `Enabled`, `ReadOnly` or `Disabled`. A
+                  change restarts no member. Default: `Enabled`.
+                enum:
+                - Enabled
+                - ReadOnly
+                - Disabled
+                type: string
               containerSecurityContext:
                 description: |-
                   Fields that replace those of the default container security context, which meets the
@@ -2965,6 +3008,8 @@ spec:
               rule: >-
                 has(self.clusterDomain) == has(oldSelf.clusterDomain) &&
                 (!has(self.clusterDomain) || self.clusterDomain == oldSelf.clusterDomain)
+            - message: clientSecrets needs tls.client.mode OperatorManaged
+              rule: "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'"
           status:
             description: The state of a cluster as last read, and the operator's records.
             nullable: true

@@ -224,3 +224,55 @@ impl Default for NetworkPolicySpec {
         }
     }
 }
+
+/// What may be done through the web console. (`On` and `Off` would be booleans in YAML.)
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConsoleMode {
+    /// Whatever its user may do.
+    #[default]
+    Enabled,
+    /// Nothing is changed, whoever has logged in.
+    ReadOnly,
+    /// There is no console.
+    Disabled,
+}
+
+/// Credentials for one consumer.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ClientSecretSpec {
+    /// Name of the Secret. For `ClusterAPI`, the name of the Cluster: its Secrets are
+    /// `<name>-etcd` and `<name>-apiserver-etcd-client`.
+    #[schemars(length(max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
+    /// key of the CA for clients, and so can be any user.
+    pub format: ClientSecretFormat,
+}
+
+impl ClientSecretSpec {
+    /// The Secrets that come of it.
+    pub fn secret_names(&self) -> Vec<String> {
+        let suffixes: &[&str] = match self.format {
+            ClientSecretFormat::ClusterAPI => &["-etcd", "-apiserver-etcd-client"],
+            _ => &[""],
+        };
+        suffixes
+            .iter()
+            .map(|it| format!("{}{it}", self.name))
+            .collect()
+    }
+}
+
+/// The shape of a Secret for clients.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientSecretFormat {
+    /// `ca.crt`, `ca.key`, `tls.crt`, `tls.key`.
+    Kamaji,
+    /// `etcd-client-ca.crt`, `etcd-client.crt`, `etcd-client.key`.
+    HyperShift,
+    /// `ca.crt`, `tls.crt`, `tls.key`.
+    VCluster,
+    /// Two Secrets with the label of the Cluster.
+    ClusterAPI,
+}

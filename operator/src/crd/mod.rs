@@ -71,9 +71,10 @@ pub const RESERVED_CONFIG: [&str; 27] = [
     "trusted-ca-file",
 ];
 /// Settings of the node that a field of the spec is for, and which.
-pub const CONFIG_WITH_FIELD: [(&str, &str); 3] = [
+pub const CONFIG_WITH_FIELD: [(&str, &str); 4] = [
     ("auto-compaction-mode", "spec.autoCompaction.mode"),
     ("auto-compaction-retention", "spec.autoCompaction.retention"),
+    ("console", "spec.console"),
     ("quota-backend-bytes", "spec.quotaBackendBytes"),
 ];
 /// The longest name of a cluster: revision labels of its pods add 18 characters.

@@ -125,6 +125,11 @@ pub(super) const RULES: &[CelRule] = &[
         "!self.enabled || has(self.rootSecretName)",
         "missing reference: rootSecretName",
     ),
+    rule(
+        &["spec"],
+        "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'",
+        "clientSecrets needs tls.client.mode OperatorManaged",
+    ),
     rule(&["spec", "monitoring"], NEVER, NO_MONITORING),
     rule(&["spec", "backup"], NEVER, NO_BACKUP),
     rule(
@@ -175,8 +180,8 @@ pub(super) const RULES: &[CelRule] = &[
     ),
     rule(
         &["spec", "config"],
-        "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','quota-backend-bytes'])",
-        "use spec.autoCompaction and spec.quotaBackendBytes",
+        "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','console','quota-backend-bytes'])",
+        "use spec.autoCompaction and spec.quotaBackendBytes, and spec.console",
     ),
 ];
 
@@ -199,6 +204,7 @@ const USED_MESSAGE: &str =
 pub(super) const LIST_MAPS: &[(&[&str], &str)] = &[
     (&["spec", "auth", "roles"], "name"),
     (&["spec", "auth", "users"], "name"),
+    (&["spec", "clientSecrets"], "name"),
     (&["status", "members"], "ordinal"),
     (&["status", "conditions"], "type"),
 ];

@@ -17,7 +17,7 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::access::{NetworkPolicySpec, ServiceSpec, TlsSpec};
+use super::access::{ClientSecretSpec, ConsoleMode, NetworkPolicySpec, ServiceSpec, TlsSpec};
 use super::auth::AuthSpec;
 use super::schema;
 use super::status::KvClusterStatus;
@@ -160,6 +160,15 @@ pub struct KvClusterSpec {
     /// it is left to clients, and stays as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthSpec>,
+    /// The web console at `/console/` of the client port: `Enabled`, `ReadOnly` or `Disabled`. A
+    /// change restarts no member.
+    #[serde(default)]
+    pub console: ConsoleMode,
+    /// Copies of the Secret `<name>-client-credentials` in the shapes that hosted control planes
+    /// ask for, kept current as certificates are renewed. Needs `tls.client.mode: OperatorManaged`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub client_secrets: Vec<ClientSecretSpec>,
     /// The Service for clients, `<name>-client`.
     #[serde(default)]
     pub service: ServiceSpec,

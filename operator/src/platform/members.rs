@@ -15,6 +15,7 @@ use quorate_api::tls::{Certificate, ClientTls, Material, files, reason};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
+use crate::crd::KvClusterStatus;
 use crate::ids::{ClusterId, ClusterUuid, DirectoryId, MemberId, Slot};
 use crate::observed::{
     LogEnd, MemberView, MembershipView, NodeState, NodeView, PortCertificate, Refusing, Role, Seen,
@@ -187,6 +188,21 @@ impl<A: Addresses> Members<A> {
         let silent = |status: Status| Seen::Unknown(why(&status, &self.security));
         let answers = answers.map(|answer| answer.map_or_else(silent, Seen::Known));
         slots.iter().copied().zip(answers).collect()
+    }
+
+    /// Tells the members that run what is being done, for their consoles. Nothing depends on it, so
+    /// whoever does not listen is told after the next pass.
+    pub async fn brief(&mut self, status: &KvClusterStatus) {
+        let listening = status.members.iter().filter(|row| row.version.is_some());
+        let clients = listening.filter_map(|row| self.client(row.ordinal).ok());
+        let status = serde_json::to_string(status).unwrap_or_default();
+        let tell = |mut client: Client| {
+            let request = pb::BriefRequest {
+                status: status.clone(),
+            };
+            limited(IDENTITY_TIMEOUT, async move { client.brief(request).await })
+        };
+        join_all(clients.map(tell)).await;
     }
 
     /// The membership by a linearizable read, from the first of these slots that can tell.

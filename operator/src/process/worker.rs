@@ -156,6 +156,7 @@ impl Worker {
         for said in said {
             self.say(tools, &pass.cluster, said).await;
         }
+        self.platform.brief(&pass.status).await;
     }
 
     /// An event that cannot be written is logged: it is for people, and nothing depends on it.

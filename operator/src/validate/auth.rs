@@ -1,4 +1,4 @@
-//! Users and roles: every name once, and no role that nobody declares.
+//! Users, roles and Secrets for clients: every name once, and no role that nobody declares.
 
 use std::collections::BTreeSet;
 
@@ -39,6 +39,31 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
             "spec.auth: without spec.tls.peer, whoever reaches the peer or admin port needs no \
              user, and passwords travel there in the clear",
         );
+    }
+}
+
+pub(super) fn check_client_secrets(cluster: &str, spec: &KvClusterSpec, found: &mut Findings) {
+    if !spec.client_secrets.is_empty() && spec.tls.client.mode != TlsMode::OperatorManaged {
+        let problem = "needs spec.tls.client.mode OperatorManaged; with other certificates, whoever \
+                       issues them makes the Secrets";
+        found.refuse("spec.clientSecrets", problem);
+    }
+    let own = [
+        "peer-ca",
+        "peer-tls",
+        "client-ca",
+        "client-tls",
+        "client-credentials",
+    ];
+    let mut taken = BTreeSet::from(own.map(|it| format!("{cluster}-{it}")));
+    for (index, secret) in spec.client_secrets.iter().enumerate() {
+        for name in secret.secret_names() {
+            if !taken.insert(name.clone()) {
+                let problem =
+                    format!("the operator writes a Secret `{name}` already; choose another name");
+                found.refuse(format!("spec.clientSecrets[{index}].name"), problem);
+            }
+        }
     }
 }
 

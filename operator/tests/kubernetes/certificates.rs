@@ -126,6 +126,63 @@ async fn certificates_are_valid_for_as_long_as_the_spec_says() {
 }
 
 #[tokio::test]
+async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
+    let around = Around::new().await;
+    let mut operator = serving_with(&around, 1, &managed()).await;
+    let own = names(&around, "secrets");
+    let formats = ["Kamaji", "HyperShift", "VCluster", "ClusterAPI"];
+    let entries = formats.map(|format| json!({"name": format.to_lowercase(), "format": format}));
+    edit(&around, &json!({"spec": {"clientSecrets": entries}}));
+    let are_copies = || {
+        let store = around.api.store();
+        let credentials = |key| entry(&store, "orders-client-credentials", key);
+        for (secret, key, original) in [
+            ("kamaji", "ca.crt", "ca.crt"),
+            ("kamaji", "tls.key", "tls.key"),
+            ("hypershift", "etcd-client-ca.crt", "ca.crt"),
+            ("hypershift", "etcd-client.crt", "tls.crt"),
+            ("hypershift", "etcd-client.key", "tls.key"),
+            ("vcluster", "tls.crt", "tls.crt"),
+            ("clusterapi-etcd", "tls.crt", "ca.crt"),
+            ("clusterapi-apiserver-etcd-client", "tls.key", "tls.key"),
+        ] {
+            assert_eq!(
+                entry(&store, secret, key),
+                credentials(original),
+                "{secret} {key}"
+            );
+        }
+        assert_eq!(
+            entry(&store, "kamaji", "ca.key"),
+            entry(&store, "orders-client-ca", "ca.key")
+        );
+    };
+    operator.converged().await;
+    are_copies();
+    let before = leaf(&around, "vcluster").serial;
+    request(&around, "leaf,token=1");
+    operator.converged().await;
+    until(&mut operator, &around, yes("Ready")).await;
+    assert_ne!(leaf(&around, "vcluster").serial, before);
+    are_copies();
+    operator.rests(3).await;
+
+    // It would replace the authority of peers by that of clients.
+    let clash = json!([{"name": "orders-peer-ca", "format": "Kamaji"}]);
+    edit(&around, &json!({"spec": {"clientSecrets": clash}}));
+    operator.pass().await;
+    assert!(message(&around, "Ready").contains("`orders-peer-ca` already"));
+
+    edit(&around, &json!({"spec": {"clientSecrets": []}}));
+    Operator::new(&around).converged().await;
+    assert_eq!(names(&around, "secrets"), own);
+    assert_eq!(
+        leaf(&around, "orders-client-credentials").issuer,
+        leaf(&around, "orders-client-tls").issuer
+    );
+}
+
+#[tokio::test]
 async fn keys_of_authorities_reach_no_pod() {
     let around = Around::new().await;
     serving_with(&around, 1, &managed()).await;

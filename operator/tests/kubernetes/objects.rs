@@ -125,6 +125,8 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
     for same in [
         json!({"replicas": 7}),
         json!({"paused": true}),
+        json!({"console": "Disabled"}),
+        json!({"clientSecrets": [{"name": "copy", "format": "Kamaji"}]}),
         json!({"storage": {"size": "9Gi"}}),
         json!({"podDisruptionBudget": {"enabled": false}}),
         json!({"quotaBackendBytes": 1_000_000_000}),

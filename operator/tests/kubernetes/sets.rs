@@ -548,6 +548,10 @@ impl Admin for Node {
         })
     }
 
+    async fn brief(&self, _: Request<pb::BriefRequest>) -> Answer<pb::BriefResponse> {
+        Ok(Response::new(pb::BriefResponse {}))
+    }
+
     async fn declare_auth(
         &self,
         request: Request<pb::DeclareAuthRequest>,

@@ -340,6 +340,14 @@ impl Kubernetes {
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
         let secrets = live.secrets.iter().flat_map(|all| all.left(&live.names));
         rendered.extend(secrets.map(|name| objects::taken_over::<Secret>(&live.names, name)));
+        let wanted = &cluster.spec.client_secrets;
+        match self
+            .client_secrets(&live.names, wanted, live.secrets.as_ref())
+            .await
+        {
+            Ok(copies) => rendered.extend(copies),
+            Err(why) => return Seen::Unknown(why),
+        }
         live.around = match self.read_objects(&rendered).await {
             Ok(around) => around,
             Err(error) => return Seen::Unknown(error.to_string()),

@@ -87,6 +87,13 @@ impl Kubernetes {
         Kubernetes { clock, ..self }
     }
 
+    /// Tells the members what a pass has found, for their consoles.
+    pub async fn brief(&mut self, status: &KvClusterStatus) {
+        if let Some(members) = &mut self.members {
+            members.brief(status).await;
+        }
+    }
+
     pub(super) fn objects(&self) -> Api<KvCluster> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }

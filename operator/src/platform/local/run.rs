@@ -115,6 +115,9 @@ async fn passes(local: &mut Local, until: Until, report: &mut impl Report) -> En
             Ok(()) => reconcile(local, &mut memory).await,
             Err(error) => Err(error),
         };
+        if let Ok(Some(pass)) = &pass {
+            local.admin.brief(&pass.status).await;
+        }
         let (pause, waiting_for) = match pass {
             Ok(Some(pass)) => {
                 let progress = progress(local, &pass);

@@ -6,6 +6,7 @@
 mod account;
 mod budget;
 mod config;
+pub mod copies;
 mod issuer;
 mod pod;
 mod policy;

@@ -103,6 +103,8 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
             "autoCompaction",
             "paused",
             "hibernate",
+            "console",
+            "clientSecrets",
         ] {
             fields.remove(field);
         }

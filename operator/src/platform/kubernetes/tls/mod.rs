@@ -5,6 +5,7 @@
 //! | `<name>-peer-ca`, `<name>-client-ca` | the authority with its key, the next one, the phase | the operator |
 //! | `<name>-peer-tls`, `<name>-client-tls` | bundle, leaf and key | members, as files |
 //! | `<name>-client-credentials` | the same for applications | applications |
+//! | those of `spec.clientSecrets` | copies of it (`copies.rs`) | hosted control planes |
 //!
 //! `source.rs` says which of them a port takes its files from, `store.rs` reads and understands
 //! them, `provided.rs` checks those that somebody else keeps, `view.rs` puts both into the
@@ -13,6 +14,7 @@
 //! always has certificates that the operator keeps: a leaf that somebody else provides for peers
 //! opens it to nobody.
 
+mod copies;
 mod credentials;
 mod effect;
 mod provided;

@@ -1,0 +1,67 @@
+//! Which copies of the applications' credentials there are to be, and which no longer.
+//!
+//! Only reads. Must not know: the shape of a copy.
+
+use std::collections::BTreeSet;
+
+use super::super::names::Names;
+use super::super::objects::copies::{COPIES, Credentials, copies, ledger};
+use super::super::objects::{Object, RENDERED};
+use super::super::platform::Kubernetes;
+use super::store::{Secrets, annotation, entry};
+use super::{BUNDLE, KEY, LEAF, credentials_name};
+use crate::certificates::Use;
+use crate::crd::ClientSecretSpec;
+
+impl Kubernetes {
+    /// Nothing until the credentials are there and are this cluster's.
+    pub(in super::super) async fn client_secrets(
+        &self,
+        names: &Names,
+        specs: &[ClientSecretSpec],
+        secrets: Option<&Secrets>,
+    ) -> Result<Vec<Object>, String> {
+        let Some(kept) = secrets.and_then(|all| all.managed.get(&Use::Client)) else {
+            return Ok(Vec::new());
+        };
+        let original = kept.credentials_secret.as_ref();
+        let original = original.filter(|it| !names.are_left_on(&it.metadata));
+        let listed = annotation(original, COPIES).unwrap_or_default();
+        let entries = [BUNDLE, LEAF, KEY].map(|key| entry(original, key));
+        let ([Some(bundle), Some(leaf), Some(key)], Some(signer)) = (entries, kept.signer()) else {
+            return Ok(Vec::new());
+        };
+        if specs.is_empty() && listed.is_empty() {
+            return Ok(Vec::new());
+        }
+        let wanted = BTreeSet::from_iter(specs.iter().flat_map(ClientSecretSpec::secret_names));
+        let mut surplus = BTreeSet::new();
+        for name in listed
+            .split_terminator(',')
+            .filter(|it| !wanted.contains(*it))
+        {
+            let there = self.read_secret(name).await.map_err(|it| it.to_string())?;
+            // A copy is an object that was rendered; authorities and leaves are not.
+            let is_copy =
+                annotation(there.as_ref(), RENDERED).is_some() && name != credentials_name(names);
+            if is_copy && there.is_some_and(|it| names.own(&it.metadata)) {
+                surplus.insert(name.to_owned());
+            }
+        }
+        let signer = signer.kept();
+        let others = String::from_utf8_lossy(bundle).replace(&signer.certificate_pem, "");
+        let signer_first = signer.certificate_pem.clone() + &others;
+        let signer = (signer_first.as_bytes(), signer.key_pem.as_bytes());
+        let from = Credentials {
+            bundle,
+            leaf,
+            key,
+            signer,
+        };
+        let mut objects = ledger(names, credentials_name(names), &wanted, &surplus)?;
+        for spec in specs {
+            objects.extend(copies(names, spec, &from)?);
+        }
+        Ok(objects)
+    }
+}
