@@ -4,6 +4,7 @@
 //! What belongs to one verb only is declared beside its code, in `commands/<verb>.rs`.
 
 use std::ffi::OsString;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -41,6 +42,7 @@ Examples:
   quorate up deploy/examples/kvcluster.yaml      run a cluster on this machine
   quorate put greeting hello                     write a key
   quorate get greeting                           read it back
+  quorate ls                                     what is there
   quorate member list                            who is in the cluster
 
 Exit codes: 0 done; 1 refused or failed; 2 wrong usage; 3 outcome of a write unknown;
@@ -48,6 +50,7 @@ Exit codes: 0 done; 1 refused or failed; 2 wrong usage; 3 outcome of a write unk
 
 /// Options shared by all verbs that talk to a cluster or print a result.
 #[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Options of every verb")]
 pub struct Common {
     /// Members to talk to, as host:port or https://host:port, separated by commas.
     #[arg(
@@ -60,6 +63,15 @@ pub struct Common {
         value_parser = Endpoints::parse
     )]
     pub endpoints: Endpoints,
+    /// The cluster to talk to, by a name of `quorate context`.
+    #[arg(
+        long,
+        global = true,
+        value_name = "CONTEXT",
+        env = "QUORATE_CONTEXT",
+        hide_env_values = true
+    )]
+    pub context: Option<String>,
     /// How to print the result; each command has a fitting default.
     #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT")]
     pub output: Option<Format>,
@@ -104,6 +116,24 @@ pub enum Command {
     Del(commands::del::DelArgs),
     /// List the keys under a prefix, page by page, all at one revision.
     List(commands::list::ListArgs),
+    /// Show one level of the keys, as a tree.
+    Ls(commands::tree::LsArgs),
+    /// Show which folders take the room.
+    Du(commands::tree::DuArgs),
+    /// Change a value in an editor.
+    Edit(commands::edit::EditArgs),
+    /// Show who wrote each line of a value, and when.
+    Blame(commands::blame::BlameArgs),
+    /// Show what has changed in a key, or under a prefix.
+    Diff(commands::diff::DiffArgs),
+    /// Make a key, or all under a prefix, as they were.
+    Revert(commands::diff::RevertArgs),
+    /// Print keys as lines of JSON.
+    Export(commands::export::ExportArgs),
+    /// Write the keys of an export.
+    Import(commands::export::ImportArgs),
+    /// Make a prefix equal to a directory or to another prefix.
+    Sync(commands::sync::SyncArgs),
     /// Run a transaction read from standard input.
     Txn(commands::txn::TxnArgs),
     /// Drop the history before a revision.
@@ -130,6 +160,12 @@ pub enum Command {
     Status(commands::status::StatusArgs),
     /// Check that each member answers a linearizable read.
     EndpointHealth(commands::endpoint_health::EndpointHealthArgs),
+    /// Show which keys are being written, and how fast.
+    Top(commands::top::TopArgs),
+    /// Write a support bundle without keys, values and secrets.
+    Report(commands::report::ReportArgs),
+    /// Judge a disk, a network or a cluster before production.
+    Bench(commands::bench::BenchArgs),
     /// Check that members hold the same keys.
     Hashkv(commands::maintenance::HashkvArgs),
     /// Show and disarm alarms.
@@ -142,6 +178,10 @@ pub enum Command {
     Migrate(commands::migrate::MigrateArgs),
     /// Wait until a health page says yes.
     Probe(commands::probe::ProbeArgs),
+    /// Type verbs at a prompt, with completion of keys.
+    Shell(commands::shell::ShellArgs),
+    /// Keep the options of several clusters under names.
+    Context(commands::context::ContextArgs),
     /// Run the cluster of a KvCluster manifest as processes on this machine.
     Up(commands::up::UpArgs),
     /// Run one member (accepts the flags and ETCD_* variables of etcd).
@@ -165,40 +205,19 @@ Examples:
 }
 
 impl Command {
-    /// The verb as typed, for the head of error messages.
-    pub fn verb(&self) -> &'static str {
-        match self {
-            Command::Put(_) => "put",
-            Command::Get(_) => "get",
-            Command::History(_) => "history",
-            Command::Del(_) => "del",
-            Command::List(_) => "list",
-            Command::Txn(_) => "txn",
-            Command::Compact(_) => "compact",
-            Command::Watch(_) => "watch",
-            Command::Lease(_) => "lease",
-            Command::Lock(_) => "lock",
-            Command::Elect(_) => "elect",
-            Command::User(_) => "user",
-            Command::Role(_) => "role",
-            Command::Auth(_) => "auth",
-            Command::Member(_) => "member",
-            Command::MoveLeader(_) => "move-leader",
-            Command::Status(_) => "status",
-            Command::EndpointHealth(_) => "endpoint-health",
-            Command::Hashkv(_) => "hashkv",
-            Command::Alarm(_) => "alarm",
-            Command::Defrag(_) => "defrag",
-            Command::Snapshot(_) => "snapshot",
-            Command::Migrate(_) => "migrate",
-            Command::Probe(_) => "probe",
-            Command::Up(_) => "up",
-            Command::Node(_) => "node",
-            Command::Operator(_) => "operator",
-            Command::Wal(_) => "wal",
-            Command::Version => "version",
-            Command::Completion(_) => "completion",
-        }
+    /// Whether it talks to a cluster that a context may name.
+    pub fn is_client(&self) -> bool {
+        !matches!(
+            self,
+            Self::Context(_)
+                | Self::Probe(_)
+                | Self::Up(_)
+                | Self::Node(_)
+                | Self::Operator(_)
+                | Self::Wal(_)
+                | Self::Version
+                | Self::Completion(_)
+        )
     }
 }
 
@@ -212,6 +231,12 @@ pub struct RawArgs {
         value_name = "FLAGS"
     )]
     pub args: Vec<OsString>,
+}
+
+/// Prints help (exit code 0) or a mistake (2): clap knows which it is, and where it goes.
+pub fn explain(error: &clap::Error) -> ExitCode {
+    let _ = error.print();
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
 /// Reads a time span: `500ms`, `5s`, `2m`, or a number of seconds.

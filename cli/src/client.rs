@@ -59,10 +59,32 @@ impl Client {
         }
     }
 
+    /// The whole time limit again, for the next of many calls.
+    pub fn again(&self) -> Client {
+        self.renewed(self.endpoints.clone())
+    }
+
+    /// A connection, and nothing asked on it yet.
+    pub async fn channel(&self) -> Result<tonic::transport::Channel, Failure> {
+        let urls = self
+            .endpoints
+            .as_slice()
+            .iter()
+            .map(Endpoint::url)
+            .collect();
+        let client = self
+            .connector(urls)
+            .map_err(|it| Failure::usage(it.message()))?;
+        let channel = client
+            .read(async |channel| Ok(Response::new(channel)))
+            .await;
+        channel.map_err(|why| Failure::refused(why.to_string()))
+    }
+
     /// For a command that runs long: the whole time limit again, and a new token.
     pub fn afresh(&self) -> Client {
         self.login.forget();
-        self.renewed(self.endpoints.clone())
+        self.again()
     }
 
     /// A connection to a member that serves, for a call that waits without a limit.
@@ -360,6 +382,10 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "root user does not",
         "Run `quorate user add root` and `quorate user grant-role root root` first.",
+    ),
+    (
+        "unknown service quorate.",
+        "This needs a member of Quorate; etcd cannot answer it.",
     ),
     ("not leader", "Leadership has moved. Run the command again."),
     (

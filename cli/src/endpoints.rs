@@ -41,6 +41,11 @@ impl Endpoints {
         &self.0
     }
 
+    /// As `--endpoints` takes it.
+    pub fn urls(&self) -> String {
+        Vec::from_iter(self.0.iter().map(Endpoint::url)).join(",")
+    }
+
     /// The same list without repetitions, sorted; empty input gives `None`.
     pub fn from_endpoints(mut endpoints: Vec<Endpoint>) -> Option<Endpoints> {
         endpoints.sort();

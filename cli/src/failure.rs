@@ -33,6 +33,17 @@ impl Failure {
         Failure::Usage(message.into())
     }
 
+    /// The same, with one more sentence.
+    pub fn and(mut self, sentence: &str) -> Failure {
+        let (Failure::Refused(text)
+        | Failure::Usage(text)
+        | Failure::OutcomeUnknown(text)
+        | Failure::Child(_, text)
+        | Failure::DataDirectory(text)) = &mut self;
+        text.push_str(&format!("\n{sentence}."));
+        self
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self {
             Failure::Refused(_) => 1,

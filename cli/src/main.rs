@@ -1,18 +1,24 @@
 //! The binary `quorate`: reads the command line, runs one verb, maps its end to an exit code.
 //!
-//! Called as `etcd` (a link or copy of that name) it is `quorate node`. The client verbs know only
+//! Called as `etcd` (a link or copy of that name) it is `quorate node`, and as `kubectl-quorate` a
+//! plugin of kubectl. The client verbs know only
 //! the wire; what runs a member, a manifest or a log is dispatched from here and from `launch`.
 
 mod args;
+mod changes;
 mod client;
 mod colours;
 mod commands;
+mod contexts;
+mod difference;
 mod endpoints;
 mod failure;
 mod input;
+mod kubectl;
 mod launch;
 mod login;
 mod output;
+mod past;
 mod security;
 mod txn_script;
 
@@ -20,12 +26,13 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::args::{Cli, Command};
+use crate::args::{Cli, Command, Common};
 use crate::commands::{
-    auth, compact, completion, del, endpoint_health, get, history, lease, list, lock, maintenance,
-    member, migrate, move_leader, operator, probe, put, snapshot, status, txn, up, version, watch,
+    auth, bench, blame, compact, completion, context, del, diff, edit, endpoint_health, export,
+    get, history, lease, list, lock, maintenance, member, migrate, move_leader, operator, probe,
+    put, report, shell, snapshot, status, sync, top, tree, txn, up, version, watch,
 };
 use crate::failure::Failure;
 
@@ -39,7 +46,7 @@ fn main() -> ExitCode {
     match result {
         Ok(code) => code,
         Err(failure) => {
-            eprintln!("quorate {verb}: {failure}");
+            eprintln!("{verb}: {failure}");
             match failure {
                 Failure::Refused(_)
                 | Failure::Usage(_)
@@ -52,10 +59,23 @@ fn main() -> ExitCode {
 }
 
 /// Runs the command line; the verb is for the head of an error message.
-fn run(argv: &[OsString]) -> (&'static str, Result<ExitCode, Failure>) {
+fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     let called = argv.first().map(Path::new).and_then(Path::file_name);
     if called.is_some_and(|name| name == "etcd") {
-        return ("node", launch::node(launch::CalledAs::Etcd, &argv[1..]));
+        return (
+            "quorate node".into(),
+            launch::node(launch::CalledAs::Etcd, &argv[1..]),
+        );
+    }
+    if called.is_some_and(|name| name == "kubectl-quorate") {
+        return ("kubectl quorate".into(), block_on(kubectl::run(&argv[1..])));
+    }
+    if let [_, verb, line] = argv
+        && verb == "__complete"
+    {
+        let found = block_on(async { Ok(completion::complete(&line.to_string_lossy()).await) });
+        found.iter().flatten().for_each(|word| println!("{word}"));
+        return ("quorate".into(), found.map(|_| ExitCode::SUCCESS));
     }
     // `help VERB` is `VERB --help`, also for the verbs that answer it themselves.
     if argv.get(1).is_some_and(|verb| verb == "help") {
@@ -66,34 +86,45 @@ fn run(argv: &[OsString]) -> (&'static str, Result<ExitCode, Failure>) {
     // The flags of a member are etcd's and are read by the member itself, `--help` included.
     if argv.get(1).is_some_and(|verb| verb == "node") {
         return (
-            "node",
+            "quorate node".into(),
             launch::node(launch::CalledAs::QuorateNode, &argv[2..]),
         );
     }
-    match Cli::try_parse_from(argv) {
-        Ok(cli) => {
-            let verb = cli.command.verb();
-            (verb, dispatch(cli))
+    let matches = Cli::command().try_get_matches_from(argv);
+    match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+        Ok((Cli { command, common }, matches)) => {
+            let verb = format!("quorate {}", matches.subcommand_name().unwrap_or_default());
+            let common = match command.is_client() {
+                true => contexts::resolve(common, &matches),
+                false => Ok(common),
+            };
+            (verb, common.and_then(|common| dispatch(command, common)))
         }
-        Err(error) => {
-            // clap knows whether this is help (0) or a mistake (2), and where to print it.
-            let _ = error.print();
-            (
-                "",
-                Ok(ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))),
-            )
-        }
+        Err(error) => (String::new(), Ok(args::explain(&error))),
     }
 }
 
-fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
-    let Cli { command, common } = cli;
+fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
     match command {
         Command::Put(args) => block_on(put::run(args, &common)),
         Command::Get(args) => block_on(get::run(args, &common)),
         Command::History(args) => block_on(history::run(args, &common)),
         Command::Del(args) => block_on(del::run(args, &common)),
         Command::List(args) => block_on(list::run(args, &common)),
+        Command::Ls(args) => block_on(tree::ls(args, &common)),
+        Command::Du(args) => block_on(tree::du(args, &common)),
+        Command::Edit(args) => block_on(edit::run(args, &common)),
+        Command::Blame(args) => block_on(blame::run(args, &common)),
+        Command::Diff(args) => block_on(diff::diff(args, &common)),
+        Command::Revert(args) => block_on(diff::revert(args, &common)),
+        Command::Export(args) => block_on(export::export(args, &common)),
+        Command::Import(args) => block_on(export::import(args, &common)),
+        Command::Sync(args) => block_on(sync::run(args, &common)),
+        Command::Top(args) => block_on(top::run(args, &common)),
+        Command::Report(args) => block_on(report::run(&args, &common)),
+        Command::Bench(args) => block_on(bench::run(args, &common)),
+        Command::Shell(_) => block_on(shell::run(&common)),
+        Command::Context(args) => context::run(args, &common),
         Command::Txn(args) => block_on(txn::run(&args, &common)),
         Command::Compact(args) => block_on(compact::run(args, &common)),
         Command::Watch(args) => block_on(watch::run(args, &common)),
@@ -124,7 +155,7 @@ fn dispatch(cli: Cli) -> Result<ExitCode, Failure> {
 }
 
 /// Runs a client verb: one thread is enough for one request at a time.
-fn block_on(verb: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+fn block_on<T>(verb: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -282,6 +282,11 @@ pub fn header(header: Option<&quorate_api::etcdserverpb::ResponseHeader>) -> Val
     })
 }
 
+/// `1 key`, `2 keys`.
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// A size for a person, in binary units.
 pub fn size(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];

@@ -6,10 +6,22 @@ use crate::failure::Failure;
 use clap::Args;
 use quorate_api::tls::client::Pem;
 use quorate_api::tls::{ClientTls, FileError, Material};
+use serde::{Deserialize, Serialize};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+/// The IDs of the options below.
+pub const TLS_OPTIONS: [&str; 5] = [
+    "tls_cacert",
+    "tls_cert",
+    "tls_key",
+    "tls_server_name",
+    "tls_skip_verify",
+];
+
 /// What to trust and to show on connections over TLS.
-#[derive(Args, Clone, Debug, Default)]
+#[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 #[command(next_help_heading = "TLS")]
 pub struct TlsArgs {
     /// Trust the members' certificates that this CA has signed (PEM); implies https.
@@ -49,7 +61,7 @@ pub struct TlsArgs {
         global = true,
         value_name = "NAME"
     )]
-    server_name: Option<String>,
+    pub server_name: Option<String>,
     /// Take any certificate: encrypted, but nobody knows with whom. For trying things out.
     #[arg(
         id = "tls_skip_verify",
@@ -67,6 +79,38 @@ impl TlsArgs {
             key,
             ..Self::default()
         }
+    }
+
+    /// The same, from whichever directory they are used.
+    pub fn absolute(mut self) -> Self {
+        for path in [&mut self.cacert, &mut self.cert, &mut self.key]
+            .into_iter()
+            .flatten()
+        {
+            *path = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
+        }
+        self
+    }
+
+    /// As they would be typed.
+    pub fn flags(&self) -> Vec<OsString> {
+        let path = |path: &Option<PathBuf>| path.clone().map(OsString::from);
+        let options = [
+            ("--cacert", path(&self.cacert)),
+            ("--cert", path(&self.cert)),
+            ("--key", path(&self.key)),
+            (
+                "--tls-server-name",
+                self.server_name.clone().map(OsString::from),
+            ),
+        ];
+        let given = options
+            .into_iter()
+            .filter_map(|(flag, value)| Some([flag.into(), value?]));
+        let skips = self
+            .skip_verify
+            .then(|| "--insecure-skip-tls-verify".into());
+        given.flatten().chain(skips).collect()
     }
 
     /// What the options say; `None` when there are none of them.

@@ -1,19 +1,32 @@
-//! `quorate completion`: a completion script for a shell.
+//! `quorate completion`: verbs, options, contexts and keys at a press of Tab.
+//!
+//! The script of each shell only hands the line to `quorate __complete`.
 
-use clap::{Args, CommandFactory as _, ValueEnum};
-use clap_complete::Shell;
+use std::time::Duration;
 
+use clap::{Arg, Args, Command, CommandFactory as _, FromArgMatches as _, ValueEnum};
+use quorate_api::inspect::v1::ChildrenRequest;
+
+use super::tree::children;
 use crate::args::{Cli, Common, Format};
+use crate::client::Client;
+use crate::contexts::{self, Contexts};
 use crate::failure::Failure;
 use crate::output::Printer;
+
+const KEYS_MAX: u32 = 200;
+/// Somebody waits at a prompt.
+const TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Options of `completion`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate completion bash > /etc/bash_completion.d/quorate
-  quorate completion zsh > ~/.zfunc/_quorate
-  quorate completion fish > ~/.config/fish/completions/quorate.fish")]
+  source <(quorate completion bash)
+  source <(quorate completion zsh)
+  quorate completion fish | source
+
+Keys are completed from the cluster that the line names, one folder at a time.")]
 pub struct CompletionArgs {
     /// The shell to write for.
     #[arg(value_enum, value_name = "SHELL")]
@@ -31,13 +44,132 @@ enum Supported {
     Fish,
 }
 
+const BASH: &str = r#"_quorate() {
+  local line=${COMP_LINE:0:COMP_POINT} found
+  # Bash replaces only what follows the last colon or equals sign of a word.
+  local word=${line##* }
+  COMPREPLY=()
+  while IFS= read -r found; do
+    COMPREPLY+=("${found#"${word%"$2"}"}")
+  done < <(quorate __complete "$line" 2>/dev/null)
+  if [[ ${COMPREPLY[0]-} == */ ]]; then compopt -o nospace 2>/dev/null || true; fi
+}
+complete -o default -F _quorate quorate
+"#;
+
+const ZSH: &str = r#"#compdef quorate
+_quorate() {
+  local -a found=(${(f)"$(quorate __complete "${words[1,CURRENT-1]} $PREFIX" 2>/dev/null)"})
+  (( $#found )) || { _files; return }
+  compadd -S '' -- ${(M)found:#*/}
+  compadd -- ${found:#*/}
+}
+if [[ $funcstack[1] == _quorate ]]; then _quorate "$@"; else compdef _quorate quorate; fi
+"#;
+
+const FISH: &str = r#"function __quorate_complete
+    quorate __complete (commandline --current-process --cut-at-cursor) 2>/dev/null | string match '*'
+    or __fish_complete_path (commandline --current-token)
+end
+complete --command quorate --no-files --arguments '(__quorate_complete)'
+"#;
+
 pub fn run(args: &CompletionArgs, common: &Common) -> Result<(), Failure> {
-    let shell = match args.shell {
-        Supported::Bash => Shell::Bash,
-        Supported::Zsh => Shell::Zsh,
-        Supported::Fish => Shell::Fish,
+    let script = match args.shell {
+        Supported::Bash => BASH,
+        Supported::Zsh => ZSH,
+        Supported::Fish => FISH,
     };
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
-    Printer::new(common, Format::Simple).raw(&script)
+    Printer::new(common, Format::Simple).raw(script.as_bytes())
+}
+
+/// What the last word of a line may become; its first word is the program.
+pub async fn complete(line: &str) -> Vec<String> {
+    let (before, word) = line.rsplit_once(' ').unwrap_or((line, ""));
+    let words = shlex::split(before).unwrap_or_default();
+    let mut cli = Cli::command();
+    cli.build();
+    let (command, argument) = place(&cli, words.get(1..).unwrap_or_default());
+    let name = argument.and_then(|it| Some(it.get_value_names()?.first()?.as_str()));
+    let mut found: Vec<String> = match (argument, name) {
+        _ if word.starts_with('-') => command
+            .get_arguments()
+            .filter_map(|it| Some(format!("--{}", it.get_long()?)))
+            .collect(),
+        (None, _) => command
+            .get_subcommands()
+            .map(|it| it.get_name().to_owned())
+            .collect(),
+        (_, Some("KEY" | "PREFIX" | "RANGE_END")) => keys(&words, word).await.unwrap_or_default(),
+        (_, Some("CONTEXT")) => Contexts::read()
+            .unwrap_or_default()
+            .contexts
+            .into_keys()
+            .collect(),
+        (Some(argument), _) => argument
+            .get_possible_values()
+            .iter()
+            .map(|it| it.get_name().to_owned())
+            .collect(),
+    };
+    // Anybody may have named a key, and what is offered lands on a command line.
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-:@+,=".contains(c);
+    found.retain(|it| it.starts_with(word) && it.chars().all(is_plain));
+    found
+}
+
+/// The command that these words have reached, and what the next word is a value of.
+fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<&'a Arg>) {
+    let (mut option, mut positionals) = (None, 0);
+    for word in words {
+        if option.take().is_some() {
+            continue;
+        }
+        if word.starts_with('-') {
+            let is_named = |it: &&Arg| {
+                it.get_long()
+                    .is_some_and(|long| *word == format!("--{long}"))
+                    || it
+                        .get_short()
+                        .is_some_and(|short| *word == format!("-{short}"))
+            };
+            option = command
+                .get_arguments()
+                .find(is_named)
+                .filter(|it| it.get_action().takes_values());
+        } else if let Some(inner) = command.find_subcommand(word) {
+            command = inner;
+        } else {
+            positionals += 1;
+        }
+    }
+    (
+        command,
+        option.or_else(|| command.get_positionals().nth(positionals)),
+    )
+}
+
+async fn keys(words: &[String], word: &str) -> Option<Vec<String>> {
+    let matches = Cli::command()
+        .ignore_errors(true)
+        .try_get_matches_from(words)
+        .ok()?;
+    let mut common = contexts::resolve(Common::from_arg_matches(&matches).ok()?, &matches).ok()?;
+    common.timeout = common.timeout.or(Some(TIMEOUT));
+    let request = ChildrenRequest {
+        prefix: word.to_owned().into(),
+        limit: KEYS_MAX,
+        ..ChildrenRequest::default()
+    };
+    let page = children(&Client::new(&common).ok()?, request).await.ok()?;
+    let names = page
+        .children
+        .into_iter()
+        .map(|child| String::from_utf8(child.key.into()));
+    let mut names = Vec::from_iter(names.flatten());
+    if !page.next.is_empty() {
+        // Or the shell would fill in what only the first of them have in common.
+        names.push(word.to_owned());
+    }
+    Some(names)
 }

@@ -4,7 +4,6 @@ use clap::{Args, ValueEnum};
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
-use quorate_api::history::v1::RevisionAtRequest;
 use quorate_api::moment::Moment;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Value, json};
@@ -14,6 +13,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
 use crate::output::{Printer, Table, escaped, header, key_value};
+use crate::past::When;
 
 /// Options of `get`.
 #[derive(Args, Debug)]
@@ -121,7 +121,7 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
     let mut request = args.request(&interval);
     let client = Client::new(common)?;
     if let Some(moment) = args.at {
-        request.revision = revision_at(&client, moment).await?;
+        request.revision = When::Moment(moment).revision(&client).await?;
     }
     let answer = range(&client, &interval.shown(), request).await?;
 
@@ -135,18 +135,6 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
         }
         Format::Simple => print_lines(&printer, &answer.kvs, args.keys_only),
     }
-}
-
-/// The revision that was the newest at a moment.
-async fn revision_at(client: &Client, moment: Moment) -> Result<i64, Failure> {
-    let (unix_ms, ago_ms) = match moment {
-        Moment::At(unix_ms) => (unix_ms, 0),
-        // 0 would be a time.
-        Moment::Ago(ago_ms) => (0, ago_ms.max(1)),
-    };
-    let request = RevisionAtRequest { unix_ms, ago_ms };
-    let call = async |channel| api::history(channel).revision_at(request).await;
-    Ok(client.read("--at", call).await?.revision)
 }
 
 /// One range read, asked of the endpoints in turn.

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::Args;
 use quorate_api::client as api;
-use quorate_api::history::v1::{Change, ChangesRequest};
+use quorate_api::history::v1::{Change, ChangesRequest, ChangesResponse};
 use quorate_api::moment::shown;
 use serde_json::json;
 
@@ -33,28 +33,40 @@ pub struct HistoryArgs {
     limit: u64,
 }
 
-pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
-    let key = key_bytes(&args.key)?;
-    let client = Client::new(common)?;
-    let what = format!("key {}", escaped(&key));
+/// The last changes of a key, the newest first.
+pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesResponse, Failure> {
     let request = &ChangesRequest {
-        key: key.into(),
-        limit: args.limit,
+        key: key.to_vec().into(),
+        limit,
     };
     let call = async |channel| api::history(channel).changes(request.clone()).await;
-    let changes = client.read(&what, call).await?.changes;
+    client.read(&format!("key {}", escaped(key)), call).await
+}
+
+pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
+    let key = key_bytes(&args.key)?;
+    let ChangesResponse {
+        changes,
+        compact_revision,
+    } = of_key(&Client::new(common)?, &key, args.limit).await?;
     let printer = Printer::new(common, Format::Table);
     match printer.format() {
         Format::Json => {
             let changes: Vec<_> = changes.iter().map(document).collect();
-            printer.json(&json!({ "changes": changes }))
+            printer.json(&json!({"changes": changes, "compact_revision": compact_revision}))
         }
         Format::Table => {
             let mut table = Table::new(&["REVISION", "TIME", "BY", "CHANGE", "BYTES"]);
             for change in &changes {
                 table.row(cells(change));
             }
-            printer.table(&table)
+            printer.table(&table)?;
+            if compact_revision > 0 {
+                eprintln!(
+                    "Compacted at revision {compact_revision}: what was replaced before is gone."
+                );
+            }
+            Ok(())
         }
         Format::Simple => changes.iter().try_for_each(|change| {
             let cells = cells(change).into_iter();

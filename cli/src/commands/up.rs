@@ -96,7 +96,7 @@ fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
 }
 
 /// Ends with the first of the signals that mean "stop".
-pub(super) fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
+pub fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
     let wrong = |error| Failure::refused(format!("signals cannot be received: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(wrong)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(wrong)?;
@@ -355,6 +355,10 @@ impl Picture {
         }
         text.push('\n');
         text.push_str(&self.members().to_string());
+        let mut ready = status.members.iter().filter(|member| member.ready);
+        if let Some(endpoint) = ready.find_map(|member| member.endpoint.as_ref()) {
+            text.push_str(&format!("console: http://{endpoint}/console/\n"));
+        }
         text.push('\n');
         for condition in &status.conditions {
             text.push_str(&condition_line(condition, colours));

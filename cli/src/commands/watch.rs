@@ -6,13 +6,16 @@ use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use quorate_api::mvccpb::Event;
 use serde_json::json;
+use std::ops::ControlFlow;
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
 use crate::args::{Common, Format};
+use crate::changes::Change;
 use crate::client::Client;
+use crate::difference;
 use crate::failure::Failure;
-use crate::input::{KeyRange, parse_count};
+use crate::input::{Interval, KeyRange, parse_count};
 use crate::output::{Printer, key_value};
 
 /// Before a stream that has broken is opened again.
@@ -24,6 +27,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 Examples:
   quorate watch greeting
   quorate watch app/ --prefix --rev 1 -o json     the whole history, then what comes
+  quorate watch app/ --prefix --diff              what each change does
   quorate watch job/done --count 1                wait for one change
 
 When its member goes away, or is silent for 15 s, it goes on at another, without a gap or a
@@ -37,6 +41,9 @@ pub struct WatchArgs {
     /// Also print what each key was before.
     #[arg(long)]
     prev_kv: bool,
+    /// Print each change as a diff.
+    #[arg(long, conflicts_with = "prev_kv")]
+    diff: bool,
     /// End after so many changes.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -53,17 +60,49 @@ pub fn needing_leader<T>(message: T) -> tonic::Request<T> {
 
 pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
     let interval = args.range.interval()?;
-    let (what, printer, client) = (
-        interval.shown(),
-        Printer::endless(common)?,
-        Client::new(common)?,
-    );
+    let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
     let mut left = args.count.unwrap_or(u64::MAX);
+    let take = |event: Event| {
+        if args.diff {
+            let key = event
+                .kv
+                .as_ref()
+                .map(|kv| kv.key.clone())
+                .unwrap_or_default();
+            let (before, after) = (event.prev_kv, event.kv.filter(|kv| kv.version > 0));
+            difference::print(&printer, &Change { key, before, after })?;
+        } else {
+            print(&printer, &event)?;
+        }
+        left -= 1;
+        Ok(if left == 0 {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
+    };
+    follow(
+        &client,
+        interval,
+        (args.rev, args.prev_kv || args.diff),
+        take,
+    )
+    .await
+}
+
+/// Hands over every change from a revision on (0: from now on), until `take` breaks.
+pub async fn follow(
+    client: &Client,
+    interval: Interval,
+    (start_revision, prev_kv): (i64, bool),
+    mut take: impl FnMut(Event) -> Result<ControlFlow<()>, Failure>,
+) -> Result<(), Failure> {
+    let what = interval.shown();
     let mut create = WatchCreateRequest {
         key: interval.key.into(),
         range_end: interval.range_end.into(),
-        start_revision: args.rev,
-        prev_kv: args.prev_kv,
+        start_revision,
+        prev_kv,
         progress_notify: true,
         ..WatchCreateRequest::default()
     };
@@ -92,11 +131,9 @@ pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
             {
                 create.start_revision = response.header.unwrap_or_default().revision + 1;
             }
-            for event in &response.events {
-                print(&printer, event)?;
+            for event in response.events {
                 create.start_revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision + 1);
-                left -= 1;
-                if left == 0 {
+                if take(event)?.is_break() {
                     return Ok(());
                 }
             }

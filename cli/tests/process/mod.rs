@@ -1,6 +1,7 @@
 //! Real processes on loopback: killed, wiped, swapped and restarted while writers count what was
 //! acknowledged. `QUORATE_TEST_ROUNDS` makes the loops longer (nightly runs use 20).
 
+mod browsing;
 mod coordination;
 mod directories;
 mod flags;

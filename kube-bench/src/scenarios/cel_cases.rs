@@ -301,8 +301,14 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.config",
-        "use spec.autoCompaction and spec.quotaBackendBytes",
+        "use spec.autoCompaction and spec.quotaBackendBytes, and spec.console",
         r#"{"spec":{"autoCompaction":{"mode":"Revision","retention":"1000"}}}"#,
         r#"{"spec":{"config":{"auto-compaction-retention":"1h"}}}"#,
+    ),
+    new(
+        "spec",
+        "clientSecrets needs tls.client.mode OperatorManaged",
+        r#"{"spec":{"clientSecrets":[{"name":"a","format":"Kamaji"}]}}"#,
+        r#"{"spec":{"clientSecrets":[{"name":"a","format":"Kamaji"}],"tls":{"client":{"mode":"Disabled"}}}}"#,
     ),
 ];

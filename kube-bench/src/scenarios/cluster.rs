@@ -122,6 +122,10 @@ impl Cluster {
         self.bench.kubectl(&["get", "--raw", &page])
     }
 
+    pub fn bench(&self) -> &Bench {
+        &self.bench
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }

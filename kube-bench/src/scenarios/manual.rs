@@ -44,6 +44,7 @@ const LOOKS: &[&str] = &["describe", "get"];
 const ELSEWHERE: &[&str] = &[
     "deploy/install.yaml",
     "get secret",
+    "kubectl quorate",
     "logs",
     "port-forward",
     "rollout",

@@ -17,6 +17,8 @@ mod load;
 mod manifests;
 mod manual;
 mod mishaps;
+mod objects;
+mod plugin;
 mod production;
 mod recover;
 mod store;
@@ -159,6 +161,12 @@ const SCENARIOS: &[Scenario] = &[
         run: users::declared,
     },
     Scenario {
+        name: "plugin",
+        shows: "every verb of kubectl quorate works through TLS, and client Secrets follow the spec",
+        needs: Needs::Operator,
+        run: plugin::verbs,
+    },
+    Scenario {
         name: "recover",
         shows: "two claims of three destroyed: said, never mended by itself, recovered on a word",
         needs: Needs::Operator,
@@ -251,6 +259,12 @@ const LONG: &[Scenario] = &[
         shows: "a Kubernetes on Quorate runs 200 pods and lists 20,000 objects while members fail",
         needs: Needs::Node,
         run: store::under_kubernetes,
+    },
+    Scenario {
+        name: "objects",
+        shows: "every object of a Kubernetes on Quorate is shown by a member as kubectl shows it",
+        needs: Needs::Node,
+        run: |bench| store::on_quorate(bench, objects::are_shown_as_kubectl_does),
     },
 ];
 

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, condition, has, plain};
 use super::follow::text;
 use super::life::delete_pod;
+use super::plugin::Plugin;
 use super::writer::Writer;
 use super::{Bench, now, seconds_since};
 use crate::{poll, wait_until};
@@ -44,7 +45,22 @@ pub fn lost_quorum(bench: &Bench) -> Result<()> {
     let request = words
         .rsplit_once("annotate kvc recover ")
         .with_context(|| format!("the condition names no command: {words}"))?;
-    cluster.kubectl(&["annotate", "kvc", "recover", request.1.trim()])?;
+    let plugin = Plugin::new(&cluster)?;
+    print!(
+        "{}",
+        plugin.says("status", false, "kubectl quorate recover-quorum recover")?
+    );
+    print!(
+        "{}",
+        plugin.says(
+            "recover-quorum --dry-run",
+            true,
+            "Only recover-0, recover-2 could hold"
+        )?
+    );
+    // The plugin asks for what the condition names, and for the survivor that it has shown.
+    let asked = request.1.trim().replace("auto", &SURVIVOR.to_string());
+    plugin.says("recover-quorum --yes", true, &asked)?;
     cluster.wait("epoch 2 has begun", STEP_MAX, |object| {
         object["status"]["epoch"] == 2 && object["status"]["recovery"].is_null()
     })?;

@@ -36,8 +36,16 @@ const EXPECTED: &[&str] = &[
     "required revision has been compacted",
 ];
 
-/// On a Kubernetes of its own, with the store of `outer` if that is Quorate.
 pub fn under_kubernetes(outer: &Bench) -> Result<()> {
+    on_quorate(outer, |bench| {
+        [pods, maps, compacted, no_errors]
+            .iter()
+            .try_for_each(|step| step(bench))
+    })
+}
+
+/// On a Kubernetes of its own, with the store of `outer` if that is Quorate.
+pub fn on_quorate(outer: &Bench, work: fn(&Bench) -> Result<()>) -> Result<()> {
     let program = if outer.run().options()?.on_quorate {
         outer.run().join("quorate")
     } else {
@@ -49,9 +57,7 @@ pub fn under_kubernetes(outer: &Bench) -> Result<()> {
     })?;
     let bench = &started.bench;
     println!("  node Ready in {} s", started.seconds);
-    let result = [pods, maps, compacted, no_errors]
-        .iter()
-        .try_for_each(|step| step(bench));
+    let result = work(bench);
     if result.is_err() {
         super::keep_logs(bench);
     }

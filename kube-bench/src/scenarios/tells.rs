@@ -4,6 +4,7 @@
 use super::Bench;
 use super::cluster::{Cluster, condition, plain};
 use super::follow::text;
+use super::plugin::Plugin;
 use crate::wait_until;
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
@@ -189,6 +190,16 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
             "kubectl describe does not say {part:?}:\n{describe}"
         );
     }
+    let screen = Plugin::new(cluster)?.says("status", false, reason)?;
+    let rows: usize = screen
+        .lines()
+        .map(|line| line.chars().count().div_ceil(80).max(1))
+        .sum();
+    ensure!(
+        rows <= 22 && screen.contains("\nDo: "),
+        "kubectl quorate status says:\n{screen}"
+    );
+    print!("{screen}");
     let shown: Vec<String> = columns
         .iter()
         .map(|(title, value)| format!("{title}={value}"))

@@ -1,0 +1,244 @@
+//! Two sets of keys: how they differ, and making one like the other.
+//!
+//! A key is changed only if it still is as it was read. Must not know: which verb asks.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use quorate_api::etcdserverpb::request_op::Request;
+use quorate_api::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use quorate_api::mvccpb::KeyValue;
+use tonic::codegen::Bytes;
+
+use crate::client::Client;
+use crate::commands::get;
+use crate::failure::Failure;
+use crate::input::Interval;
+use crate::output::shown;
+
+const PAGE_KEYS: i64 = 1_000;
+/// Of one transaction: well within what members accept by default.
+pub const BATCH_KEYS: usize = 100;
+pub const BATCH_BYTES: usize = 512 << 10;
+
+/// Keys in their order.
+pub trait Source {
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure>;
+}
+
+/// The keys of an interval, all at one revision, without all being held at once.
+pub struct Scan {
+    client: Client,
+    what: String,
+    /// For the next page; `None` behind the last.
+    request: Option<RangeRequest>,
+    page: VecDeque<KeyValue>,
+    pub revision: i64,
+    pub count: i64,
+}
+
+impl Scan {
+    /// Revision 0 is the newest.
+    pub async fn new(client: &Client, interval: &Interval, revision: i64) -> Result<Self, Failure> {
+        let request = RangeRequest {
+            key: interval.key.clone().into(),
+            range_end: interval.range_end.clone().into(),
+            limit: PAGE_KEYS,
+            revision,
+            ..RangeRequest::default()
+        };
+        let mut scan = Self {
+            client: client.clone(),
+            what: interval.shown(),
+            request: None,
+            page: VecDeque::new(),
+            revision,
+            count: 0,
+        };
+        scan.count = scan.fetch(request).await?;
+        Ok(scan)
+    }
+
+    /// Returns how many keys there are from this page on.
+    async fn fetch(&mut self, request: RangeRequest) -> Result<i64, Failure> {
+        let page = get::range(&self.client.again(), &self.what, request.clone()).await?;
+        if self.revision == 0 {
+            self.revision = page.header.unwrap_or_default().revision;
+        }
+        self.request = page
+            .kvs
+            .last()
+            .filter(|_| page.more)
+            .map(|last| RangeRequest {
+                key: [&last.key[..], &[0]].concat().into(),
+                revision: self.revision,
+                ..request
+            });
+        self.page = page.kvs.into();
+        Ok(page.count)
+    }
+}
+
+impl Source for Scan {
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
+        if let Some(request) = self.request.take_if(|_| self.page.is_empty()) {
+            self.fetch(request).await?;
+        }
+        Ok(self.page.pop_front())
+    }
+}
+
+/// One key at a revision; 0 is the newest.
+pub async fn read(client: &Client, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Failure> {
+    Scan::new(client, &Interval::one(key), revision)
+        .await?
+        .next()
+        .await
+}
+
+/// A key that is not the same on both sides.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub key: Bytes,
+    pub before: Option<KeyValue>,
+    pub after: Option<KeyValue>,
+}
+
+impl Change {
+    /// To give a key a value.
+    pub fn put(key: Bytes, before: Option<KeyValue>, value: Bytes) -> Self {
+        let after = Some(KeyValue {
+            value,
+            ..KeyValue::default()
+        });
+        Self { key, before, after }
+    }
+
+    /// Such a key is its owner's for as long as that lives, and a copy would stay for ever.
+    pub fn has_lease(&self) -> bool {
+        self.before
+            .iter()
+            .chain(&self.after)
+            .any(|it| it.lease != 0)
+    }
+
+    pub fn kind(&self) -> &'static str {
+        match (&self.before, &self.after) {
+            (None, _) => "create",
+            (_, None) => "delete",
+            _ => "change",
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        2 * self.key.len() + self.after.as_ref().map_or(0, |it| it.value.len())
+    }
+
+    fn compare(&self) -> Compare {
+        let seen = self.before.as_ref().map_or(0, |it| it.mod_revision);
+        Compare {
+            key: self.key.clone(),
+            target: CompareTarget::Mod.into(),
+            target_union: Some(TargetUnion::ModRevision(seen)),
+            ..Compare::default()
+        }
+    }
+
+    fn op(&self) -> RequestOp {
+        let key = self.key.clone();
+        let request = match &self.after {
+            None => Request::RequestDeleteRange(DeleteRangeRequest {
+                key,
+                ..DeleteRangeRequest::default()
+            }),
+            Some(after) => Request::RequestPut(PutRequest {
+                key,
+                value: after.value.clone(),
+                ignore_lease: self.before.as_ref().is_some_and(|it| it.lease != 0),
+                ..PutRequest::default()
+            }),
+        };
+        RequestOp {
+            request: Some(request),
+        }
+    }
+}
+
+/// Hands over each key that differs, in order.
+pub async fn compare(
+    mut before: impl Source,
+    mut after: impl Source,
+    mut take: impl FnMut(Change) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (mut old, mut new) = (before.next().await?, after.next().await?);
+    loop {
+        let (key, order) = match (&old, &new) {
+            (None, None) => return Ok(()),
+            (Some(old), None) => (old.key.clone(), Ordering::Less),
+            (None, Some(new)) => (new.key.clone(), Ordering::Greater),
+            (Some(old), Some(new)) => ((&old.key).min(&new.key).clone(), old.key.cmp(&new.key)),
+        };
+        let mut change = Change {
+            key,
+            before: None,
+            after: None,
+        };
+        if order.is_le() {
+            change.before = std::mem::replace(&mut old, before.next().await?);
+        }
+        if order.is_ge() {
+            change.after = std::mem::replace(&mut new, after.next().await?);
+        }
+        if change.before.as_ref().map(|it| &it.value) != change.after.as_ref().map(|it| &it.value) {
+            take(change)?;
+        }
+    }
+}
+
+/// Makes all of these changes at once; or none and says so, if a key is no longer as it was read.
+pub async fn try_apply(client: &Client, changes: &[Change]) -> Result<bool, Failure> {
+    let Some(first) = changes.first() else {
+        return Ok(true);
+    };
+    let request = TxnRequest {
+        compare: changes.iter().map(Change::compare).collect(),
+        success: changes.iter().map(Change::op).collect(),
+        failure: Vec::new(),
+    };
+    let call = async |channel| api::kv(channel).txn(request).await;
+    let what = format!("key {}", shown(&first.key));
+    Ok(client.again().write(&what, call).await?.succeeded)
+}
+
+/// Makes changes in their order, in as few transactions as fit.
+pub async fn apply(client: &Client, changes: &[Change]) -> Result<(), Failure> {
+    let mut done = 0;
+    while let Some(first) = changes.get(done) {
+        let mut bytes = 0;
+        let fits = changes[done..]
+            .iter()
+            .take(BATCH_KEYS)
+            .take_while(|change| {
+                bytes += change.bytes();
+                bytes <= BATCH_BYTES
+            });
+        let batch = &changes[done..done + fits.count().max(1)];
+        let so_far = format!("{done} of {} changes were made before that", changes.len());
+        if !try_apply(client, batch)
+            .await
+            .map_err(|it| it.and(&so_far))?
+        {
+            return Err(Failure::refused(format!(
+                "somebody has changed key {}, or one behind it, meanwhile. {so_far}.\n\
+                 Run the command again for the rest.",
+                shown(&first.key)
+            )));
+        }
+        done += batch.len();
+    }
+    Ok(())
+}

@@ -1,0 +1,357 @@
+//! `quorate bench`: is this disk, this network, this cluster good enough?
+//!
+//! The bounds are what the default timeouts of Raft and the clients of a Kubernetes need.
+
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use futures_util::future::try_join_all;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, timeout};
+
+use crate::args::{Common, Format, parse_duration};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::output::Printer;
+
+const MIB: usize = 1 << 20;
+const FILE_BYTES: usize = 64 * MIB;
+const SYNC_BYTES: usize = 4096;
+const CLIENTS: usize = 64;
+/// Of one measurement of a cluster, so that its history grows by some megabytes at most.
+const REQUESTS_MAX: usize = 32_000;
+/// What Linux calls tmpfs and ramfs.
+const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// Options of `bench`.
+#[derive(Args, Debug)]
+#[command(
+    arg_required_else_help = true,
+    after_help = "\
+Examples:
+  quorate bench disk /var/lib/quorate            before there is a cluster
+  quorate bench network --listen 0.0.0.0:2380    on one machine,
+  quorate bench network 10.0.0.1:2380            and this on another
+  quorate bench cluster                          once it runs
+
+Each figure stands beside what is needed. The exit code is 1 when one falls short."
+)]
+pub struct BenchArgs {
+    #[command(subcommand)]
+    subject: Subject,
+    /// How long each measurement may take.
+    #[arg(long, global = true, value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
+    duration: Duration,
+}
+
+#[derive(Debug, Subcommand)]
+enum Subject {
+    /// Write and sync as the log does, in a file of 64 MiB that has no name.
+    Disk {
+        /// A directory on the disk.
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
+    /// Measure round trips and throughput between two machines.
+    Network {
+        /// Where the other machine listens, as host:port.
+        address: String,
+        /// Be the other machine, until Ctrl-C.
+        #[arg(long)]
+        listen: bool,
+    },
+    /// Write and read keys under quorate-bench/, which go with their lease.
+    Cluster,
+}
+
+struct Figure {
+    what: &'static str,
+    value: f64,
+    unit: &'static str,
+    /// For a time the most that will do, for a rate the least.
+    bound: f64,
+    /// If it falls short.
+    remedy: &'static str,
+}
+
+impl Figure {
+    fn is_good(&self) -> bool {
+        if self.unit == "ms" {
+            self.value <= self.bound
+        } else {
+            self.value >= self.bound
+        }
+    }
+
+    fn times(
+        what: [&'static str; 2],
+        mut times: Vec<Duration>,
+        bound: f64,
+        remedy: &'static str,
+    ) -> [Self; 2] {
+        times.sort();
+        [(what[0], 50, bound / 2.0), (what[1], 99, bound)].map(|(what, share, bound)| {
+            let value = times[(times.len() - 1) * share / 100].as_secs_f64() * 1000.0;
+            Self {
+                what,
+                value,
+                unit: "ms",
+                bound,
+                remedy,
+            }
+        })
+    }
+
+    fn throughput(what: &'static str, bytes: usize, began: Instant, remedy: &'static str) -> Self {
+        let value = bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64();
+        Self {
+            what,
+            value,
+            unit: "MiB/s",
+            bound: 20.0,
+            remedy,
+        }
+    }
+}
+
+pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
+    let failed = |what: &dyn std::fmt::Display, why| Failure::refused(format!("{what}: {why}."));
+    let figures = match &args.subject {
+        Subject::Disk { directory } => disk(directory, args.duration)
+            .await
+            .map_err(|why| failed(&directory.display(), why))?,
+        Subject::Network {
+            address,
+            listen: true,
+        } => return listen(address).await.map_err(|why| failed(address, why)),
+        Subject::Network { address, .. } => {
+            let measured = timeout(
+                2 * args.duration + common.client_timeout(),
+                network(address, args.duration),
+            )
+            .await;
+            let remedy = "Run `quorate bench network --listen` there first";
+            let measured = measured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            measured.map_err(|why| failed(address, why).and(remedy))?
+        }
+        Subject::Cluster => cluster(&Client::new(common)?, args.duration).await?,
+    };
+    let row = |it: &Figure| {
+        let Figure {
+            what,
+            value,
+            unit,
+            bound,
+            ..
+        } = it;
+        let needed = format!("{} {bound} {unit}", if *unit == "ms" { "≤" } else { "≥" });
+        let verdict = if it.is_good() { "ok" } else { "TOO SLOW" };
+        vec![
+            (*what).to_owned(),
+            format!("{value:.2} {unit}"),
+            needed,
+            verdict.to_owned(),
+        ]
+    };
+    let object = |it: &Figure| json!({"what": it.what, "value": it.value, "unit": it.unit, "bound": it.bound, "ok": it.is_good()});
+    let document = json!({"figures": Vec::from_iter(figures.iter().map(object))});
+    let heading = ["WHAT", "MEASURED", "NEEDED", "VERDICT"];
+    Printer::new(common, Format::Table).records(
+        &heading,
+        figures.iter().map(row).collect(),
+        &document,
+    )?;
+    match figures.iter().find(|figure| !figure.is_good()) {
+        Some(figure) => Err(Failure::refused(format!(
+            "not fit for production. {}",
+            figure.remedy
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Does something again and again, at least once, and returns how long it took each time.
+async fn timed<E>(
+    duration: Duration,
+    times_max: usize,
+    mut work: impl AsyncFnMut(usize) -> Result<(), E>,
+) -> Result<Vec<Duration>, E> {
+    let (end, mut times) = (Instant::now() + duration, Vec::new());
+    while times.is_empty() || Instant::now() < end && times.len() < times_max {
+        let began = Instant::now();
+        work(times.len()).await?;
+        times.push(began.elapsed());
+    }
+    Ok(times)
+}
+
+async fn disk(directory: &Path, duration: Duration) -> io::Result<Vec<Figure>> {
+    let file = tempfile::tempfile_in(directory)?;
+    if IN_MEMORY.contains(&(rustix::fs::fstatfs(&file)?.f_type as u64)) {
+        return Err(io::Error::other(
+            "it lies in memory, and keeps nothing when the power fails",
+        ));
+    }
+    // Not zeros, which some disks only count.
+    let block = Vec::from_iter((0..MIB / 16).flat_map(|_| uuid::Uuid::new_v4().into_bytes()));
+    let remedy = "Every write waits for this disk. Use an SSD that no other busy program shares.";
+    let began = Instant::now();
+    for at in (0..FILE_BYTES).step_by(MIB) {
+        file.write_all_at(&block, at as u64)?;
+    }
+    file.sync_all()?;
+    let filling = Figure::throughput("write in bulk", FILE_BYTES, began, remedy);
+    let sync = async |at: usize| {
+        file.write_all_at(&block[..SYNC_BYTES], (at * SYNC_BYTES % FILE_BYTES) as u64)?;
+        file.sync_data()
+    };
+    let times = timed(duration, usize::MAX, sync).await?;
+    let syncs = Figure::times(["sync, median", "sync, p99"], times, 10.0, remedy);
+    Ok(syncs.into_iter().chain([filling]).collect())
+}
+
+/// The first byte of a connection says what it is for.
+const ECHO: u8 = b'e';
+const SINK: u8 = b's';
+
+async fn listen(address: &str) -> io::Result<()> {
+    let listener = TcpListener::bind(address).await?;
+    eprintln!("Listening at {} until Ctrl-C.", listener.local_addr()?);
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        tokio::spawn(async move {
+            stream.set_nodelay(true)?;
+            let (mut from, mut to) = stream.split();
+            match from.read_u8().await? {
+                ECHO => tokio::io::copy(&mut from, &mut to).await.map(drop),
+                _ => {
+                    tokio::io::copy(&mut from, &mut tokio::io::sink()).await?;
+                    to.write_u8(SINK).await
+                }
+            }
+        });
+    }
+}
+
+async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
+    let connect = async |purpose| {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        stream.write_u8(purpose).await.map(|()| stream)
+    };
+    let mut stream = connect(ECHO).await?;
+    let round_trip = async |at: usize| {
+        stream.write_u64(at as u64).await?;
+        match stream.read_u64().await? == at as u64 {
+            true => Ok(()),
+            false => Err(io::Error::other("something else listens there")),
+        }
+    };
+    let times = timed(duration, 100_000, round_trip).await?;
+    let remedy = "Every write waits for a round trip. Place the members closer, or set \
+                  --heartbeat-interval to the p99 and --election-timeout to ten times that.";
+    let trips = Figure::times(
+        ["round trip, median", "round trip, p99"],
+        times,
+        50.0,
+        remedy,
+    );
+    let (mut stream, block, began) = (connect(SINK).await?, vec![SINK; MIB / 16], Instant::now());
+    let blocks = timed(duration, 1 << 14, async |_| stream.write_all(&block).await).await?;
+    stream.shutdown().await?;
+    stream.read_u8().await?;
+    let remedy = "A new member would take long to catch up. Use a faster link.";
+    let sending = Figure::throughput("send in bulk", blocks.len() * block.len(), began, remedy);
+    Ok(trips.into_iter().chain([sending]).collect())
+}
+
+async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Failure> {
+    let channel = client.connect("the cluster").await?;
+    // Should we be killed, the keys go by themselves.
+    let ttl = 3 * duration.as_secs().cast_signed() + 60;
+    let grant = async |channel| {
+        api::lease(channel)
+            .lease_grant(LeaseGrantRequest { ttl, id: 0 })
+            .await
+    };
+    let lease = client.write("a lease", grant).await?.id;
+    let key = |of: usize| format!("quorate-bench/{lease:x}/{of}").into();
+    let put = async |of| {
+        let request = PutRequest {
+            key: key(of),
+            value: vec![b'x'; 256].into(),
+            lease,
+            ..PutRequest::default()
+        };
+        api::kv(channel.clone()).put(request).await.map(drop)
+    };
+    let get = async |_| {
+        let request = RangeRequest {
+            key: key(0),
+            ..RangeRequest::default()
+        };
+        api::kv(channel.clone()).range(request).await.map(drop)
+    };
+    let measured = async {
+        let alone = timed(duration, REQUESTS_MAX, async |_| put(0).await).await?;
+        let reads = timed(duration, REQUESTS_MAX, get).await?;
+        let (put, began) = (&put, Instant::now());
+        let clients = (0..CLIENTS).map(|of| {
+            timed(duration, REQUESTS_MAX / CLIENTS, async move |_| {
+                put(of).await
+            })
+        });
+        let together = try_join_all(clients).await?.concat();
+        Ok((
+            alone,
+            reads,
+            together.len() as f64 / began.elapsed().as_secs_f64(),
+            together,
+        ))
+    };
+    let measured: Result<_, tonic::Status> = measured.await;
+    let revoke = async |channel| {
+        api::lease(channel)
+            .lease_revoke(LeaseRevokeRequest { id: lease })
+            .await
+    };
+    let revoked = client.again().write("the lease", revoke).await;
+    let (alone, reads, rate, together) =
+        measured.map_err(|it| client.refusal("quorate-bench/", &it))?;
+    revoked?;
+    let remedy =
+        "`quorate bench disk` and `quorate bench network` show whether one of them is the cause.";
+    let mut figures = Vec::from(Figure::times(
+        ["put, median", "put, p99"],
+        alone,
+        50.0,
+        remedy,
+    ));
+    figures.extend(Figure::times(
+        ["get, median", "get, p99"],
+        reads,
+        50.0,
+        remedy,
+    ));
+    figures.extend(Figure::times(
+        ["put by 64, median", "put by 64, p99"],
+        together,
+        200.0,
+        remedy,
+    ));
+    figures.push(Figure {
+        what: "put by 64, rate",
+        value: rate,
+        unit: "a second",
+        bound: 1000.0,
+        remedy,
+    });
+    Ok(figures)
+}

@@ -1,0 +1,84 @@
+//! `quorate blame`: for each line of a value, the change that wrote it.
+
+use std::ffi::OsString;
+
+use clap::Args;
+use quorate_api::moment;
+use serde_json::json;
+use similar::ChangeTag;
+
+use super::history;
+use crate::args::{Common, Format};
+use crate::changes::read;
+use crate::client::Client;
+use crate::difference::{line, of_lines, readable};
+use crate::failure::Failure;
+use crate::input::key_bytes;
+use crate::output::{Printer, shown};
+
+/// Options of `blame`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate blame app/config
+  quorate blame /registry/deployments/default/web     as YAML
+
+A ^ before a revision says that the line may be older: the history is compacted there, or --limit \
+was reached.")]
+pub struct BlameArgs {
+    /// The key.
+    #[arg(value_name = "KEY")]
+    key: OsString,
+    /// Most changes to go back.
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
+    limit: u64,
+}
+
+pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
+    let (key, client) = (key_bytes(&args.key)?, Client::new(common)?);
+    let history = history::of_key(&client, &key, args.limit).await?;
+    let life = Vec::from_iter(history.changes.iter().take_while(|it| it.version > 0));
+    let Some(&oldest) = life.last() else {
+        return Err(Failure::refused(format!(
+            "key {} does not exist. `quorate history` shows whether it did.",
+            shown(&key)
+        )));
+    };
+    let (mut text, mut authors) = (String::new(), Vec::new());
+    for change in life.into_iter().rev() {
+        let kv = read(&client, &key, change.revision.max(history.compact_revision)).await?;
+        let next = kv.as_ref().map(readable).unwrap_or_default();
+        let difference = of_lines(&text, &next);
+        let lines = difference
+            .iter_all_changes()
+            .filter(|it| it.tag() != ChangeTag::Delete);
+        authors = lines
+            .map(|it| it.old_index().map_or(change, |at| authors[at]))
+            .collect();
+        text = next;
+    }
+    // Split as the differences are, which also end a line at a lone carriage return.
+    let whole = of_lines("", &text);
+    let (mut rows, mut objects) = (Vec::new(), Vec::new());
+    for (text, change) in whole.iter_all_changes().zip(authors) {
+        let is_boundary = change == oldest && oldest.version > 1;
+        let (text, time) = (
+            text.value().trim_end_matches('\n'),
+            moment::shown(change.unix_ms),
+        );
+        objects.push(json!({
+            "revision": change.revision, "may_be_older": is_boundary, "time": time,
+            "author": change.author, "line": text,
+        }));
+        let revision = format!("{}{}", if is_boundary { "^" } else { "" }, change.revision);
+        let minute = format!("{time:.16}Z");
+        rows.push(vec![
+            revision,
+            minute,
+            change.author.clone(),
+            line(text).replace('\t', "    "),
+        ]);
+    }
+    let heading = ["REV", "TIME", "BY", "LINE"];
+    Printer::new(common, Format::Table).records(&heading, rows, &json!({"lines": objects}))
+}

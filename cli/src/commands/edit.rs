@@ -1,0 +1,114 @@
+//! `quorate edit`: change a value in an editor, without overwriting anybody else's change.
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::Path;
+
+use clap::Args;
+
+use crate::args::{Common, Format};
+use crate::changes::{self, Change};
+use crate::client::Client;
+use crate::difference;
+use crate::failure::Failure;
+use crate::input::{key_bytes, read_file};
+use crate::output::{Printer, shown};
+
+/// Options of `edit`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate edit app/config
+  EDITOR='code --wait' quorate edit app/config
+
+The editor is that of VISUAL or EDITOR, else vi. If somebody changes the key meanwhile, nothing is \
+saved: you are shown their change, and your text is kept in a file. The key keeps its lease.")]
+pub struct EditArgs {
+    /// The key; it is created if it does not exist.
+    #[arg(value_name = "KEY")]
+    key: OsString,
+}
+
+pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
+    let (key, client) = (key_bytes(&args.key)?, Client::new(common)?);
+    let printer = Printer::new(common, Format::Simple);
+    let before = changes::read(&client, &key, 0).await?;
+    let old = before
+        .as_ref()
+        .map(|kv| kv.value.clone())
+        .unwrap_or_default();
+    if std::str::from_utf8(&old).is_err() || old.contains(&0) {
+        return Err(Failure::refused(format!(
+            "the value of {} is not text, and an editor would damage it. Use `quorate get \
+             --print-value-only` and `quorate put --value-file`.",
+            shown(&key)
+        )));
+    }
+    // Editors choose their colours by it.
+    let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+    let name = name
+        .iter()
+        .filter(|it| it.is_ascii_alphanumeric() || **it == b'.')
+        .take(40);
+    let suffix = format!("-{}", String::from_iter(name.copied().map(char::from)));
+    let no_file = |why: std::io::Error| Failure::refused(format!("no file for the editor: {why}."));
+    let file = tempfile::Builder::new()
+        .prefix("quorate-")
+        .suffix(&suffix)
+        .tempfile();
+    let mut file = file.map_err(no_file)?;
+    file.write_all(&old).map_err(no_file)?;
+    let (_, path) = file.keep().map_err(|why| no_file(why.error))?;
+    let kept = format!("Your text is in {}", path.display());
+
+    let mut new = edited(&path).map_err(|it| it.and(&kept))?;
+    // Most editors end the last line, whether or not it was.
+    new.pop_if(|last| *last == b'\n' && !old.ends_with(b"\n"));
+    if new == old {
+        eprintln!("Not changed.");
+    } else {
+        let change = Change::put(key.into(), before, new.into());
+        save(&client.afresh(), &printer, change)
+            .await
+            .map_err(|it| it.and(&kept))?;
+    }
+    std::fs::remove_file(path).map_err(no_file)
+}
+
+fn edited(path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut named = ["VISUAL", "EDITOR"]
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok());
+    let editor = named
+        .find(|it| !it.is_empty())
+        .unwrap_or_else(|| "vi".to_owned());
+    let mut shell = std::process::Command::new("sh");
+    match shell
+        .args(["-c", &format!("{editor} \"$0\"")])
+        .arg(path)
+        .status()
+    {
+        Ok(status) if status.success() => read_file(path),
+        _ => Err(Failure::refused(format!(
+            "the editor `{editor}` has failed; name another in EDITOR. Nothing was saved."
+        ))),
+    }
+}
+
+async fn save(client: &Client, printer: &Printer, change: Change) -> Result<(), Failure> {
+    if changes::try_apply(client, std::slice::from_ref(&change)).await? {
+        return printer.done();
+    }
+    let theirs = changes::read(client, &change.key, 0).await?;
+    let key = shown(&change.key);
+    difference::print(
+        printer,
+        &Change {
+            after: theirs,
+            ..change
+        },
+    )?;
+    Err(Failure::refused(format!(
+        "somebody has changed key {key} meanwhile, as shown above. Nothing was saved."
+    )))
+}

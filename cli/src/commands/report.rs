@@ -1,0 +1,120 @@
+//! `quorate report`: what somebody needs who is asked for help, and nothing that is secret.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::inspect::v1::{OverviewRequest, SlowRequest, SlowRequestsRequest};
+use quorate_api::moment;
+use serde_json::{Map, Value, json};
+
+use super::member;
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::endpoints::Endpoints;
+use crate::failure::Failure;
+use crate::output::{Printer, counted};
+
+/// Options of `report`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate report
+  quorate report /tmp/incident.json
+
+One file of JSON with the status, the metrics and the slow requests of every member, and what their \
+operator has told them. It has names and addresses of members, and no key, value, user or password.")]
+pub struct ReportArgs {
+    /// The file to make; it must not exist.
+    #[arg(value_name = "FILE", default_value = "quorate-report.json")]
+    file: PathBuf,
+}
+
+pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    // Without a quorum there may be no list, and that is when a report is needed.
+    let listed = member::client_endpoints(&client).await;
+    let mut members = Map::new();
+    let known = [listed.as_ref().ok(), Some(client.endpoints())];
+    for endpoint in known.into_iter().flatten().flat_map(Endpoints::as_slice) {
+        let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
+        let found = of_member(&client.renewed(own)).await;
+        let id = &found["status"]["member_id"];
+        if id.is_null()
+            || !members
+                .values()
+                .any(|it: &Value| it["status"]["member_id"] == *id)
+        {
+            members.insert(endpoint.to_string(), found);
+        }
+    }
+    let answered = members.values().filter(|it| it["error"].is_null()).count();
+    if let (0, Some(first)) = (answered, members.values().next()) {
+        return Err(Failure::refused(
+            first["error"].as_str().unwrap_or_default(),
+        ));
+    }
+    write(&args.file, json!({"members": members}))?;
+    let file = args.file.display().to_string();
+    let row = vec![format!("{file}: {} answered", counted(answered, "member"))];
+    Printer::new(common, Format::Simple).records(
+        &["REPORT"],
+        vec![row],
+        &json!({"file": file, "members": answered}),
+    )
+}
+
+/// What one member says, or why it says nothing.
+pub async fn of_member(client: &Client) -> Value {
+    let request = OverviewRequest { with_metrics: true };
+    let call = async |channel| api::inspect(channel).overview(request).await;
+    let overview = match client.again().read("the report", call).await {
+        Ok(overview) => overview,
+        Err(why) => return json!({"error": why.to_string()}),
+    };
+    let call = async |channel| {
+        api::inspect(channel)
+            .slow_requests(SlowRequestsRequest {})
+            .await
+    };
+    let without_names = |it: &SlowRequest| {
+        json!({
+            "time": moment::shown(it.unix_ms), "kind": it.kind, "error": it.error,
+            "check_us": it.check_us, "room_us": it.room_us, "quorum_us": it.quorum_us,
+            "read_us": it.read_us,
+        })
+    };
+    let slow: Value = match client.again().read("slow requests", call).await {
+        Ok(slow) => slow.requests.iter().map(without_names).collect(),
+        Err(why) => why.to_string().into(),
+    };
+    let parsed = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
+    let is_telling = |line: &&str| !line.starts_with('#') && !line.ends_with("} 0");
+    json!({
+        "status": parsed(&overview.status),
+        "operator": parsed(&overview.operator_status),
+        "operator_age_ms": overview.operator_status_age_ms,
+        "slow_requests": slow,
+        "metrics": Vec::from_iter(overview.metrics.lines().filter(is_telling)),
+    })
+}
+
+pub fn write(path: &Path, mut report: Value) -> Result<(), Failure> {
+    report["made_by"] = format!("quorate {}", env!("CARGO_PKG_VERSION")).into();
+    report["made_at"] = now().into();
+    let text = format!("{report:#}\n");
+    let written = std::fs::File::create_new(path).and_then(|mut it| it.write_all(text.as_bytes()));
+    written.map_err(|why| {
+        Failure::refused(format!(
+            "{} cannot be made: {why}. Name another file.",
+            path.display()
+        ))
+    })
+}
+
+/// As in RFC 3339.
+pub fn now() -> String {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    moment::shown(u64::try_from(since.as_millis()).unwrap_or_default())
+}

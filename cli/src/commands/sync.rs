@@ -1,0 +1,230 @@
+//! `quorate sync`: make a prefix equal to a directory or to another prefix, or the other way round.
+//!
+//! Whoever can write a key chooses its name, so a name leads nowhere outside of the directory.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_api::mvccpb::KeyValue;
+
+use super::context::is_name;
+use crate::args::{Common, Format};
+use crate::changes::{self, Change, Scan, Source};
+use crate::client::Client;
+use crate::contexts::Contexts;
+use crate::difference::Preview;
+use crate::failure::Failure;
+use crate::input::{Interval, read_file};
+use crate::output::{Printer, counted, shown};
+
+/// Options of `sync`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate sync ./config :app/               files become keys
+  quorate sync :app/ ./config               keys become files
+  quorate sync staging:app/ prod:app/       between two contexts
+  quorate sync ./config :app/ --delete --dry-run
+
+Only what differs is written, and a key that somebody changes meanwhile is not overwritten. Keys with \
+a lease are left alone; with a directory, so is every name that begins with a dot.")]
+pub struct SyncArgs {
+    /// A directory, :PREFIX, or CONTEXT:PREFIX.
+    source: OsString,
+    /// The same; it is made equal to the source.
+    destination: OsString,
+    /// Also delete what the source does not have, after asking.
+    #[arg(long)]
+    delete: bool,
+    #[command(flatten)]
+    preview: Preview,
+}
+
+enum Place {
+    Keys(Client, Vec<u8>),
+    Directory(PathBuf),
+}
+
+/// What is in a place, by names within it.
+enum Entries {
+    Keys(Box<Scan>, usize),
+    Files(BTreeMap<Vec<u8>, PathBuf>),
+}
+
+impl Place {
+    fn parse(text: &OsStr, common: &Common) -> Result<Self, Failure> {
+        let bytes = text.as_bytes();
+        let colon = bytes.iter().position(|byte| *byte == b':');
+        let context = colon.and_then(|at| std::str::from_utf8(&bytes[..at]).ok());
+        let Some(context) = context.filter(|name| name.is_empty() || is_name(name)) else {
+            return Ok(Self::Directory(text.into()));
+        };
+        let prefix = bytes[context.len() + 1..].to_vec();
+        if !prefix.is_empty() && !prefix.ends_with(b"/") {
+            return Err(Failure::usage(format!(
+                "the prefix {} would take in its neighbours. End it with a slash.",
+                shown(&prefix)
+            )));
+        }
+        let client = match context {
+            "" => Client::new(common),
+            name => Client::new(&Contexts::read()?.get(name)?.over(common)?),
+        };
+        Ok(Self::Keys(client?, prefix))
+    }
+
+    async fn entries(&self, is_destination: bool) -> Result<Entries, Failure> {
+        match self {
+            Self::Keys(client, prefix) => {
+                let scan = Scan::new(client, &Interval::prefix(prefix), 0).await?;
+                Ok(Entries::Keys(Box::new(scan), prefix.len()))
+            }
+            Self::Directory(path) if is_destination && !path.exists() => {
+                Ok(Entries::Files(BTreeMap::new()))
+            }
+            Self::Directory(path) => {
+                let mut files = BTreeMap::new();
+                list(path, b"", is_destination, &mut files).map_err(|why| {
+                    Failure::usage(format!(
+                        "directory {} cannot be used: {why}. Keys are written :PREFIX. Nothing was changed.",
+                        path.display()
+                    ))
+                })?;
+                Ok(Entries::Files(files))
+            }
+        }
+    }
+}
+
+fn list(
+    folder: &Path,
+    prefix: &[u8],
+    is_destination: bool,
+    files: &mut BTreeMap<Vec<u8>, PathBuf>,
+) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let (path, kind, name) = (entry.path(), entry.file_type()?, entry.file_name());
+        let within = [prefix, name.as_bytes()].concat();
+        if name.as_bytes().starts_with(b".") {
+            continue;
+        } else if kind.is_dir() {
+            list(&path, &[&within, &b"/"[..]].concat(), is_destination, files)?;
+        } else if kind.is_file() || !is_destination && path.is_file() {
+            files.insert(within, path);
+        } else {
+            return Err(io::Error::other(format!(
+                "{} is no plain file",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl Source for Entries {
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
+        match self {
+            Self::Keys(scan, len) => Ok(scan.next().await?.map(|kv| KeyValue {
+                key: kv.key.slice(*len..),
+                ..kv
+            })),
+            Self::Files(files) => {
+                let read = |(name, path): (Vec<u8>, PathBuf)| {
+                    let (key, value) = (name.into(), read_file(&path)?.into());
+                    Ok(KeyValue {
+                        key,
+                        value,
+                        ..KeyValue::default()
+                    })
+                };
+                files.pop_first().map(read).transpose()
+            }
+        }
+    }
+}
+
+fn is_file_name(name: &[u8]) -> bool {
+    let is_part = |part: &[u8]| (1..=255).contains(&part.len()) && part[0] != b'.';
+    name.len() <= 2048 && !name.contains(&0) && name.split(|byte| *byte == b'/').all(is_part)
+}
+
+pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
+    let (from, to) = (
+        Place::parse(&args.source, common)?,
+        Place::parse(&args.destination, common)?,
+    );
+    let has_files = match (&from, &to) {
+        (Place::Directory(_), Place::Directory(_)) => {
+            return Err(Failure::usage(
+                "both are directories. Write keys as :PREFIX or CONTEXT:PREFIX.",
+            ));
+        }
+        (Place::Keys(..), Place::Keys(..)) => false,
+        _ => true,
+    };
+    let (mut all, mut unnamed) = (Vec::new(), 0);
+    changes::compare(
+        to.entries(true).await?,
+        from.entries(false).await?,
+        |mut change| {
+            if has_files && !is_file_name(&change.key) {
+                unnamed += 1;
+            } else if change.after.is_some() || args.delete {
+                if let Place::Keys(_, prefix) = &to {
+                    change.key = [&prefix[..], &change.key].concat().into();
+                }
+                all.push(change);
+            }
+            Ok(())
+        },
+    )
+    .await?;
+    if unnamed > 0 {
+        eprintln!(
+            "Left alone: {} that no file may be named after.",
+            counted(unnamed, "key")
+        );
+    }
+    let deletes = all
+        .iter()
+        .any(|change| change.after.is_none() && !change.has_lease());
+    if !args
+        .preview
+        .approves(&Printer::new(common, Format::Simple), &mut all, deletes)?
+    {
+        return Ok(());
+    }
+    match &to {
+        Place::Keys(client, _) => changes::apply(client, &all).await,
+        Place::Directory(folder) => all.iter().try_for_each(|change| {
+            write(folder, change).map_err(|why| {
+                let name = shown(&change.key);
+                Failure::refused(format!(
+                    "file {name} cannot be written: {why}. Those before it were."
+                ))
+            })
+        }),
+    }
+}
+
+/// All of a file or nothing. A new one is readable by its owner only.
+fn write(folder: &Path, change: &Change) -> io::Result<()> {
+    let path = folder.join(OsStr::from_bytes(&change.key));
+    let Some(after) = &change.after else {
+        return fs::remove_file(path);
+    };
+    let parent = path.parent().unwrap_or(folder);
+    fs::create_dir_all(parent)?;
+    let mut file = tempfile::NamedTempFile::new_in(parent)?;
+    file.write_all(&after.value)?;
+    if let Ok(old) = fs::metadata(&path) {
+        file.as_file().set_permissions(old.permissions())?;
+    }
+    Ok(file.persist(path).map(drop)?)
+}

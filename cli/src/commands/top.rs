@@ -1,0 +1,156 @@
+//! `quorate top`: which keys are being written, and how fast.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::ops::ControlFlow;
+use std::os::unix::ffi::OsStrExt as _;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_api::mvccpb::KeyValue;
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+
+use super::watch::follow;
+use crate::args::{Common, Format, parse_duration};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::input::Interval;
+use crate::output::{Printer, escaped, put_bytes, size};
+
+/// Names that are told apart in one interval; the rest count as the prefix itself.
+const NAMES_MAX: usize = 100_000;
+const ROWS: usize = 20;
+const NAME_WIDTH: usize = 44;
+
+/// Options of `top`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate top                           the busiest folders
+  quorate top /registry/ --depth 9      the busiest keys of a Kubernetes
+  quorate top --count 1 --interval 10s -o json
+
+It watches the keys, and so receives every value that is written. Reads are not shown.")]
+pub struct TopArgs {
+    /// The beginning the keys share; without one, all keys.
+    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    prefix: OsString,
+    /// Levels of folders to tell apart.
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    depth: usize,
+    /// How long each picture counts.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
+    interval: Duration,
+    /// End after so many pictures.
+    #[arg(long, value_name = "N")]
+    count: Option<u64>,
+}
+
+/// Puts, deletions and bytes, by name.
+type Counts = BTreeMap<Vec<u8>, [u64; 3]>;
+
+pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
+    let (printer, client) = (Printer::new(common, Format::Table), Client::new(common)?);
+    let (prefix, counts) = (args.prefix.as_bytes(), RefCell::new(Counts::new()));
+    let counting = follow(&client, Interval::prefix(prefix), (0, false), |event| {
+        let KeyValue {
+            key,
+            value,
+            version,
+            ..
+        } = event.kv.unwrap_or_default();
+        let mut counts = counts.borrow_mut();
+        let depth = if counts.len() < NAMES_MAX {
+            args.depth
+        } else {
+            0
+        };
+        let [puts, deletions, bytes] = counts
+            .entry(folder(&key, prefix.len(), depth).to_vec())
+            .or_default();
+        *(if version > 0 { puts } else { deletions }) += 1;
+        *bytes += (key.len() + value.len()) as u64;
+        Ok(ControlFlow::Continue(()))
+    });
+    let drawing = async {
+        for _ in 0..args.count.unwrap_or(u64::MAX) {
+            let began = Instant::now();
+            tokio::time::sleep(args.interval).await;
+            if printer.terminal() && printer.format() == Format::Table && args.count.is_none() {
+                printer.raw(b"\x1b[H\x1b[J")?;
+            }
+            draw(&printer, counts.take(), began.elapsed())?;
+        }
+        Ok(())
+    };
+    // No picture of a quiet store for one that cannot be reached.
+    client.connect("the cluster").await?;
+    tokio::select! {
+        ended = counting => ended,
+        ended = drawing => ended,
+    }
+}
+
+/// The key up to the end of so many folders behind the prefix. A slash at its beginning is none.
+fn folder(key: &[u8], prefix_len: usize, depth: usize) -> &[u8] {
+    let slashes = (prefix_len.max(1)..key.len()).filter(|at| key[*at] == b'/');
+    let mut ends = std::iter::once(prefix_len).chain(slashes.map(|at| at + 1));
+    key.get(..ends.nth(depth).unwrap_or(key.len()))
+        .unwrap_or(key)
+}
+
+fn draw(printer: &Printer, counts: Counts, took: Duration) -> Result<(), Failure> {
+    let total = counts
+        .values()
+        .fold([0; 3], |sum, it| [0, 1, 2].map(|at| sum[at] + it[at]));
+    let mut busiest = Vec::from_iter(counts);
+    busiest.sort_by_key(|(_, [puts, deletions, _])| std::cmp::Reverse(puts + deletions));
+    busiest.truncate(ROWS);
+    let rates = |counts: [u64; 3]| counts.map(|count| count as f64 / took.as_secs_f64());
+    let row = |name: String, counts| {
+        let [puts, deletions, bytes] = rates(counts);
+        vec![
+            format!("{puts:.1}"),
+            format!("{deletions:.1}"),
+            size(bytes as i64),
+            name,
+        ]
+    };
+    let (mut rows, mut objects) = (vec![row("(all)".to_owned(), total)], Vec::new());
+    for (name, counts) in busiest {
+        let mut object = Map::new();
+        put_bytes(&mut object, "name", &name);
+        let fields = ["puts_per_s", "deletions_per_s", "bytes_per_s"].map(str::to_owned);
+        object.extend(fields.into_iter().zip(rates(counts).map(Value::from)));
+        objects.push(object);
+        // The end of a name says more than its beginning.
+        let name = Vec::from_iter(escaped(&name).chars());
+        let cut = name.len().saturating_sub(NAME_WIDTH);
+        rows.push(row(
+            "…".repeat(cut.min(1)) + &String::from_iter(&name[cut..]),
+            counts,
+        ));
+    }
+    printer.records(
+        &["PUTS/S", "DELETES/S", "BYTES/S", "NAME"],
+        rows,
+        &json!({"busiest": objects}),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_counts_for_its_folder_at_the_depth_asked_for() {
+        let key = b"/registry/pods/a";
+        let at = |prefix_len, depth| folder(key, prefix_len, depth).escape_ascii().to_string();
+        assert_eq!(
+            [at(0, 0), at(0, 1), at(10, 1), at(10, 2)],
+            ["", "/registry/", "/registry/pods/", "/registry/pods/a"]
+        );
+    }
+}

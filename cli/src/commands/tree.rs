@@ -1,0 +1,230 @@
+//! `quorate ls` and `quorate du`: the keys as a tree, with what each folder holds.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::inspect::v1::{Child, ChildrenRequest, Page};
+use serde_json::{Map, Value, json};
+
+use crate::args::{Common, Format};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::output::{Printer, escaped, put_bytes, shown, size};
+use crate::past::At;
+
+#[derive(Args, Debug)]
+struct Folder {
+    /// The folder, such as app/; without one, the top.
+    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    prefix: OsString,
+    /// What ends a folder.
+    #[arg(long, value_name = "TEXT", default_value = "/")]
+    delimiter: OsString,
+    #[command(flatten)]
+    at: At,
+}
+
+/// Options of `ls`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate ls                    the top of the tree
+  quorate ls app/               what is right below app/
+  quorate ls app/ --at 10m      what was there ten minutes ago
+  quorate ls app/ -o simple     only the names
+
+It is as fast with millions of keys in a folder as with few. Sizes are what keys and values take \
+on disk, older versions not counted.")]
+pub struct LsArgs {
+    #[command(flatten)]
+    folder: Folder,
+    /// Most entries to show.
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+/// Options of `du`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate du                         what takes the room
+  quorate du /registry/ --depth 1    which kind of Kubernetes object does
+
+Folders are listed by size, the largest first, behind the total. Sizes are what keys and values take \
+on disk, older versions not counted. Of each folder, the first 10000 entries are looked at.")]
+pub struct DuArgs {
+    #[command(flatten)]
+    folder: Folder,
+    /// Levels of folders to go into.
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    depth: u8,
+    /// Most folders to show.
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    limit: usize,
+}
+
+const LOOKED_AT_MAX: u32 = 10_000;
+
+/// One level, from the request's revision on at the same one; `next` says whether there is more.
+pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<Page, Failure> {
+    let (what, mut all) = (
+        format!("prefix {}", shown(&request.prefix)),
+        Page::default(),
+    );
+    loop {
+        let call = async |channel| api::inspect(channel).children(request.clone()).await;
+        let page = client.again().read(&what, call).await?;
+        request.limit = request.limit.saturating_sub(page.children.len() as u32);
+        (request.from, request.revision) = (page.next.clone(), page.revision);
+        (all.next, all.revision) = (page.next, page.revision);
+        all.children.extend(page.children);
+        if all.next.is_empty() || request.limit == 0 {
+            return Ok(all);
+        }
+    }
+}
+
+impl Folder {
+    async fn request(&self, client: &Client, limit: u32) -> Result<ChildrenRequest, Failure> {
+        Ok(ChildrenRequest {
+            prefix: self.prefix.as_bytes().to_vec().into(),
+            delimiter: self.delimiter.as_bytes().to_vec().into(),
+            limit,
+            revision: self.at.revision(client).await?,
+            ..ChildrenRequest::default()
+        })
+    }
+}
+
+pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    let page = children(&client, args.folder.request(&client, args.limit).await?).await?;
+    let printer = Printer::new(common, Format::Table);
+    if printer.format() == Format::Simple {
+        page.children
+            .iter()
+            .try_for_each(|child| printer.bytes_line(&child.key))?;
+    } else {
+        print(&printer, &page)?;
+    }
+    if !page.next.is_empty() {
+        eprintln!(
+            "These are the first {}; raise --limit for more.",
+            args.limit
+        );
+    }
+    Ok(())
+}
+
+pub async fn du(args: DuArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    let mut request = args.folder.request(&client, LOOKED_AT_MAX).await?;
+    let mut found = total(&client, &request).await?;
+    request.revision = found.revision;
+    let mut level = vec![request.prefix.clone()];
+    for _ in 0..args.depth {
+        let mut below = Vec::new();
+        for prefix in level {
+            let page = children(
+                &client,
+                ChildrenRequest {
+                    prefix,
+                    ..request.clone()
+                },
+            )
+            .await?;
+            below.extend(page.children.into_iter().filter(|child| child.is_folder));
+        }
+        found.children.extend(below.iter().cloned());
+        // A folder is no larger than the one that it is in: what is not shown need not be opened.
+        found
+            .children
+            .sort_by_key(|child| std::cmp::Reverse(child.bytes));
+        found.children.truncate(args.limit.saturating_add(1));
+        below.retain(|child| found.children.contains(child));
+        level = below.into_iter().map(|child| child.key).collect();
+    }
+    print(&Printer::new(common, Format::Table), &found)
+}
+
+/// A page with the prefix itself as its only child.
+async fn total(client: &Client, request: &ChildrenRequest) -> Result<Page, Failure> {
+    let mut sum = Child {
+        key: request.prefix.clone(),
+        is_folder: true,
+        ..Child::default()
+    };
+    // With its last byte as the delimiter, a prefix is one folder of what comes before that byte.
+    let last_bytes = request
+        .prefix
+        .last()
+        .map_or(0..=u8::MAX, |last| *last..=*last);
+    let before = request
+        .prefix
+        .slice(..request.prefix.len().saturating_sub(1));
+    let (mut revision, mut from) = (request.revision, *last_bytes.start());
+    loop {
+        let one = ChildrenRequest {
+            prefix: before.clone(),
+            delimiter: vec![from].into(),
+            from: [&before[..], &[from]].concat().into(),
+            limit: 1,
+            revision,
+        };
+        let page = children(client, one).await?;
+        revision = page.revision;
+        let Some(child) = page.children.first() else {
+            break;
+        };
+        let byte = child.key.get(before.len()).copied().unwrap_or(from);
+        if byte == from {
+            (sum.keys, sum.bytes) = (sum.keys + child.keys, sum.bytes + child.bytes);
+            sum.is_partial |= child.is_partial;
+        }
+        match byte.checked_add(u8::from(byte == from)) {
+            Some(next) if last_bytes.contains(&next) => from = next,
+            _ => break,
+        }
+    }
+    Ok(Page {
+        revision,
+        children: vec![sum],
+        ..Page::default()
+    })
+}
+
+fn print(printer: &Printer, page: &Page) -> Result<(), Failure> {
+    let row = |child: &Child| {
+        let least = if child.is_partial { "≥" } else { "" };
+        let keys = Some(format!("{least}{}", child.keys)).filter(|_| child.is_folder);
+        let name = if child.key.is_empty() {
+            "(all)".to_owned()
+        } else {
+            escaped(&child.key)
+        };
+        vec![
+            format!("{least}{}", size(child.bytes.cast_signed())),
+            keys.unwrap_or_default(),
+            name,
+        ]
+    };
+    let object = |child: &Child| {
+        let mut object = Map::new();
+        put_bytes(&mut object, "key", &child.key);
+        let mut object = Value::Object(object);
+        (object["is_folder"], object["is_partial"]) =
+            (child.is_folder.into(), child.is_partial.into());
+        (object["keys"], object["bytes"]) = (child.keys.into(), child.bytes.into());
+        object
+    };
+    let children: Value = page.children.iter().map(object).collect();
+    let document =
+        json!({"revision": page.revision, "children": children, "more": !page.next.is_empty()});
+    printer.records(
+        &["SIZE", "KEYS", "NAME"],
+        page.children.iter().map(row).collect(),
+        &document,
+    )
+}

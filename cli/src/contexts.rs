@@ -1,0 +1,128 @@
+//! Clusters by name: where each is, and with what to show up there. Never a password.
+//!
+//! The credentials of a context go to its endpoints and nowhere else.
+
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Write as _};
+use std::path::PathBuf;
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+use serde::{Deserialize, Serialize};
+
+use crate::args::Common;
+use crate::endpoints::Endpoints;
+use crate::failure::Failure;
+use crate::security::{TLS_OPTIONS, TlsArgs};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Contexts {
+    pub current: Option<String>,
+    pub contexts: BTreeMap<String, Context>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Context {
+    pub endpoints: String,
+    pub user: Option<String>,
+    #[serde(default)]
+    pub tls: TlsArgs,
+}
+
+fn path() -> Option<PathBuf> {
+    let variable = |name| {
+        std::env::var_os(name)
+            .filter(|it| !it.is_empty())
+            .map(PathBuf::from)
+    };
+    let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
+    variable("QUORATE_CONTEXTS").or_else(|| Some(folder?.join("quorate/contexts.json")))
+}
+
+impl Contexts {
+    pub fn read() -> Result<Self, Failure> {
+        let Some(path) = path() else {
+            return Ok(Self::default());
+        };
+        let wrong = |why: String| {
+            let path = path.display();
+            Failure::usage(format!(
+                "{path} cannot be read: {why}. Correct it, or delete it."
+            ))
+        };
+        match std::fs::read(&path) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|why| wrong(why.to_string())),
+            Err(why) if why.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            Err(why) => Err(wrong(why.to_string())),
+        }
+    }
+
+    /// All or nothing, and readable by its owner only.
+    pub fn write(&self) -> Result<(), Failure> {
+        let path = path().ok_or_else(|| {
+            Failure::usage("there is no home directory; name a file in QUORATE_CONTEXTS.")
+        })?;
+        let write = || -> std::io::Result<()> {
+            let mut folder = std::path::absolute(&path)?;
+            folder.pop();
+            std::fs::create_dir_all(&folder)?;
+            let mut file = tempfile::NamedTempFile::new_in(folder)?;
+            writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
+            Ok(file.persist(&path).map(drop)?)
+        };
+        write().map_err(|why| {
+            Failure::refused(format!("{} cannot be written: {why}.", path.display()))
+        })
+    }
+
+    pub fn get(&self, name: &str) -> Result<&Context, Failure> {
+        self.contexts.get(name).ok_or_else(|| {
+            Failure::usage(format!(
+                "there is no context {name:?}. See `quorate context list`."
+            ))
+        })
+    }
+}
+
+impl Context {
+    /// These options, but for where to connect and as whom.
+    pub fn over(&self, common: &Common) -> Result<Common, Failure> {
+        let mut common = common.clone();
+        common.endpoints = Endpoints::parse(&self.endpoints).map_err(Failure::usage)?;
+        (common.login.login, common.tls) = (self.user.clone(), self.tls.clone());
+        Ok(common)
+    }
+}
+
+/// The options in force. A context that is named wins over variables; the current one stands in
+/// only when no endpoints are given at all. What is typed wins over both.
+pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> {
+    let least = match common.context {
+        Some(_) => ValueSource::CommandLine,
+        None => ValueSource::EnvVariable,
+    };
+    let is_given = |id: &str| matches.value_source(id) >= Some(least);
+    if is_given("endpoints") {
+        if matches.value_source("context") == Some(ValueSource::CommandLine) {
+            return Err(Failure::usage(
+                "--context and --endpoints both say where to connect. Leave out one.",
+            ));
+        }
+        return Ok(common);
+    }
+    let contexts = Contexts::read()?;
+    let Some(name) = common.context.as_ref().or(contexts.current.as_ref()) else {
+        return Ok(common);
+    };
+    let mut resolved = contexts.get(name)?.over(&common)?;
+    resolved.context = Some(name.clone());
+    if is_given("login") {
+        resolved.login = common.login;
+    }
+    if TLS_OPTIONS.into_iter().any(is_given) {
+        resolved.tls = common.tls;
+    }
+    Ok(resolved)
+}

@@ -1,0 +1,234 @@
+//! kubectl, and one KvCluster as it reads it.
+
+use std::os::unix::process::CommandExt as _;
+use std::process::Stdio;
+
+use quorate_operator::{KvClusterStatus, MemberStatus};
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::Options;
+use crate::failure::Failure;
+
+const RESOURCE: &str = "kvclusters.quorate.dev";
+
+#[derive(Clone, Debug)]
+pub struct Kubectl {
+    pub(super) options: Options,
+}
+
+impl Kubectl {
+    pub(super) fn new(options: Options) -> Self {
+        Self { options }
+    }
+
+    pub fn command(&self, args: &[&str]) -> Command {
+        let Options {
+            namespace,
+            context,
+            kubeconfig,
+            ..
+        } = &self.options;
+        let given = [
+            ("namespace", namespace),
+            ("context", context),
+            ("kubeconfig", kubeconfig),
+        ];
+        let flag =
+            |(name, value): (&str, &Option<String>)| Some(format!("--{name}={}", value.as_ref()?));
+        let mut command = Command::new("kubectl");
+        command
+            .args(given.into_iter().filter_map(flag))
+            .args(args)
+            .kill_on_drop(true);
+        command
+    }
+
+    pub async fn text(&self, args: &[&str]) -> Result<String, Failure> {
+        let output = self
+            .command(args)
+            .stdin(Stdio::null())
+            .output()
+            .await
+            .map_err(not_run)?;
+        if output.status.success() {
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        }
+        Err(Failure::refused(
+            String::from_utf8_lossy(&output.stderr).trim(),
+        ))
+    }
+
+    pub async fn get(&self, args: &[&str]) -> Result<Value, Failure> {
+        let text = self
+            .text(&[&["get", "--output=json"], args].concat())
+            .await?;
+        serde_json::from_str(&text)
+            .map_err(|why| Failure::refused(format!("kubectl printed no JSON: {why}")))
+    }
+}
+
+pub fn not_run(why: std::io::Error) -> Failure {
+    Failure::refused(format!("kubectl cannot be run: {why}. Put it on the PATH."))
+}
+
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub kubectl: Kubectl,
+    pub name: String,
+    pub namespace: String,
+    pub object: Value,
+    pub status: KvClusterStatus,
+}
+
+impl Cluster {
+    pub fn of(kubectl: Kubectl, object: Value) -> Result<Self, Failure> {
+        let text = |field: &str| {
+            object["metadata"][field]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let status: Option<KvClusterStatus> = serde_json::from_value(object["status"].clone())
+            .map_err(|why| {
+                Failure::refused(format!(
+                    "its status cannot be read: {why}. Use the version of its operator."
+                ))
+            })?;
+        Ok(Self {
+            kubectl,
+            name: text("name"),
+            namespace: text("namespace"),
+            status: status.unwrap_or_default(),
+            object,
+        })
+    }
+
+    /// Without a name: the only one.
+    pub async fn find(kubectl: Kubectl, name: Option<String>) -> Result<Self, Failure> {
+        if let Some(name) = name.or(kubectl.options.kvcluster.clone()) {
+            let object = kubectl.get(&[&format!("{RESOURCE}/{name}")]).await?;
+            return Self::of(kubectl, object);
+        }
+        let list = kubectl.get(&[RESOURCE]).await?;
+        match list["items"].as_array().map_or(&[][..], Vec::as_slice) {
+            [only] => Self::of(kubectl, only.clone()),
+            [] => Err(Failure::refused(
+                "there is no KvCluster in this namespace. `kubectl get kvc -A` lists all; name the namespace with -n.",
+            )),
+            several => {
+                let names = several
+                    .iter()
+                    .filter_map(|it| it["metadata"]["name"].as_str());
+                let names = Vec::from_iter(names).join(", ");
+                Err(Failure::usage(format!(
+                    "there are several KvClusters here: {names}. Name one with -k."
+                )))
+            }
+        }
+    }
+
+    pub async fn of_pod(kubectl: Kubectl, pod: &str) -> Result<Self, Failure> {
+        match pod.rsplit_once('-') {
+            Some((name, ordinal)) if ordinal.parse::<u32>().is_ok() => {
+                let name = kubectl
+                    .options
+                    .kvcluster
+                    .clone()
+                    .unwrap_or_else(|| name.to_owned());
+                Self::find(kubectl, Some(name)).await
+            }
+            _ => Err(Failure::usage(format!(
+                "{pod:?} is no pod of a member. Write it as NAME-0; `kubectl quorate status` lists them."
+            ))),
+        }
+    }
+
+    /// By its own name, or else by that of one of its pods.
+    pub async fn find_by_either(kubectl: Kubectl, name: Option<String>) -> Result<Self, Failure> {
+        match (Self::find(kubectl.clone(), name.clone()).await, name) {
+            (Err(why), Some(pod)) => Self::of_pod(kubectl, &pod).await.or(Err(why)),
+            (found, _) => found,
+        }
+    }
+
+    pub fn member(&self, pod: &str) -> Result<&MemberStatus, Failure> {
+        let found = self
+            .status
+            .members
+            .iter()
+            .find(|it| it.pod == pod && it.member_id.is_some());
+        found.ok_or_else(|| {
+            Failure::refused(format!(
+                "{} has no member in a pod {pod}. See `kubectl quorate status`.",
+                self.name
+            ))
+        })
+    }
+
+    pub fn leads(&self, member: &MemberStatus) -> bool {
+        self.status
+            .leader
+            .as_ref()
+            .is_some_and(|leader| leader.pod == member.pod)
+    }
+
+    /// The leader's, or else that of a member that serves, or at least answers.
+    pub fn best_pod(&self) -> Result<&str, Failure> {
+        let members = self.status.members.iter();
+        let best = members.max_by_key(|it| (it.ready, self.leads(it), it.version.is_some()));
+        let none = || {
+            Failure::refused(format!(
+                "{} has no pod yet. See `kubectl quorate status`.",
+                self.name
+            ))
+        };
+        best.map(|it| it.pod.as_str()).ok_or_else(none)
+    }
+
+    pub fn selector(&self) -> String {
+        format!(
+            "--selector=app.kubernetes.io/name=quorate,app.kubernetes.io/instance={}",
+            self.name
+        )
+    }
+
+    /// Becomes `kubectl logs`; returns only if that fails.
+    pub fn logs(&self, pod: Option<&str>, flags: &str) -> Failure {
+        let selector = self.selector();
+        let mut command = self.kubectl.command(&["logs"]);
+        match pod {
+            Some(pod) => command.arg(pod),
+            None => command.args([
+                &selector,
+                "--prefix",
+                "--ignore-errors",
+                "--max-log-requests=16",
+            ]),
+        };
+        not_run(command.args(flags.split(' ')).as_std_mut().exec())
+    }
+
+    /// Asks the operator for something.
+    pub async fn annotate(
+        &self,
+        annotation: &str,
+        value: &str,
+        what_follows: &str,
+    ) -> Result<(), Failure> {
+        if self.object["spec"]["paused"] == true {
+            return Err(Failure::refused(
+                "spec.paused is true, so the operator would do nothing. Nothing was asked.",
+            ));
+        }
+        let request = format!("{annotation}={value}");
+        self.kubectl
+            .text(&["annotate", "--overwrite", RESOURCE, &self.name, &request])
+            .await?;
+        println!(
+            "Asked for {request}\n{what_follows}\nFollow it: kubectl quorate status {} -n {}",
+            self.name, self.namespace
+        );
+        Ok(())
+    }
+}

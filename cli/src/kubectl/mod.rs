@@ -1,0 +1,288 @@
+//! `kubectl quorate`: this program under the name `kubectl-quorate`.
+//!
+//! It reaches Kubernetes by running kubectl, which is there, and knows every way to log in. It
+//! writes nothing but the annotations of `docs/operate.md`: the operator does the rest.
+
+mod advice;
+mod cluster;
+mod console;
+mod report;
+mod requests;
+mod status;
+mod tunnel;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Parser, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::cluster::{Cluster, Kubectl};
+use self::tunnel::Tunnel;
+use crate::args::{self, Cli, Command};
+use crate::commands::{shell, up::stop_signals};
+use crate::failure::Failure;
+
+/// Look after the KvClusters of a Kubernetes cluster.
+#[derive(Debug, Parser)]
+#[command(
+    name = "kubectl quorate",
+    bin_name = "kubectl quorate",
+    version,
+    arg_required_else_help = true,
+    max_term_width = 100,
+    after_help = "\
+Every verb of `quorate` that talks to a cluster works too, through a forwarded port and with the \
+cluster's certificate: shell, ls, get, put, watch, member list and the others.
+
+Examples:
+  kubectl quorate status                  healthy or not, and what to do
+  kubectl quorate console -n data         the web console
+  kubectl quorate ls /registry/ -k demo   in a namespace with several clusters
+  kubectl quorate replace demo-1"
+)]
+struct Plugin {
+    #[command(subcommand)]
+    verb: Verb,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Args, Clone, Debug)]
+struct Options {
+    /// The namespace.
+    #[arg(long, short = 'n', global = true)]
+    namespace: Option<String>,
+    /// The KvCluster [default: the only one of the namespace].
+    #[arg(long, short = 'k', global = true, value_name = "NAME")]
+    kvcluster: Option<String>,
+    /// The context of the kubeconfig.
+    #[arg(long, global = true)]
+    context: Option<String>,
+    /// The kubeconfig.
+    #[arg(long, global = true, value_name = "FILE")]
+    kubeconfig: Option<String>,
+    /// The Secret with ca.crt, tls.crt and tls.key [default: NAME-client-credentials].
+    #[arg(long, global = true, value_name = "NAME")]
+    secret: Option<String>,
+}
+
+const OPTIONS: [&str; 7] = [
+    "-n",
+    "--namespace",
+    "-k",
+    "--kvcluster",
+    "--context",
+    "--kubeconfig",
+    "--secret",
+];
+
+#[derive(Args, Debug)]
+struct Named {
+    /// The KvCluster.
+    #[arg(conflicts_with = "kvcluster")]
+    name: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Say on one screen whether it is healthy, what is awaited, and what to do.
+    Status(Named),
+    /// Serve the web console on this machine, until Ctrl-C.
+    Console {
+        #[command(flatten)]
+        named: Named,
+        /// The local port [default: any].
+        #[arg(long)]
+        port: Option<u16>,
+    },
+    /// Print the logs of all members, or of one pod.
+    Logs {
+        /// The KvCluster, or one of its pods.
+        name: Option<String>,
+        /// Go on printing.
+        #[arg(long, short = 'f')]
+        follow: bool,
+        /// Those of the process before, after a crash.
+        #[arg(long, short = 'p')]
+        previous: bool,
+        /// Lines of each member.
+        #[arg(long, default_value_t = 100)]
+        tail: u32,
+    },
+    /// Have all members restarted, one by one, the leader last.
+    Restart(Named),
+    /// Have a member replaced by a new one on an empty volume.
+    Replace {
+        /// Its pod.
+        pod: String,
+        /// Do not ask.
+        #[arg(long, short = 'y')]
+        yes: bool,
+    },
+    /// Have a member made the leader.
+    TransferLeader {
+        /// Its pod.
+        pod: String,
+    },
+    /// Make one survivor the cluster after a majority is lost; shows what that loses, and asks.
+    RecoverQuorum {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        recovery: requests::Recovery,
+    },
+    /// Write a support bundle: objects, events, logs and metrics, without values and secrets.
+    Report {
+        #[command(flatten)]
+        named: Named,
+        /// The file to make; it must not exist.
+        #[arg(long, default_value = "quorate-report.json")]
+        file: PathBuf,
+    },
+    #[command(external_subcommand)]
+    Client(Vec<OsString>),
+}
+
+/// Our options first, wherever they were typed: what follows a client's verb is not read here.
+fn reordered(words: &[OsString]) -> Vec<OsString> {
+    let (mut ours, mut rest) = (vec![OsString::from("kubectl quorate")], Vec::new());
+    let mut words = words.iter().cloned();
+    while let Some(word) = words.next() {
+        let text = word.to_string_lossy().into_owned();
+        let name = text.split('=').next().unwrap_or_default();
+        if OPTIONS.contains(&name) {
+            ours.push(word);
+            ours.extend(words.by_ref().take(usize::from(name == text)));
+        } else {
+            rest.push(word);
+            if text == "--" {
+                rest.extend(words.by_ref());
+            }
+        }
+    }
+    [ours, rest].concat()
+}
+
+pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
+    let Plugin { verb, options } = match Plugin::try_parse_from(reordered(words)) {
+        Ok(plugin) => plugin,
+        Err(error) => return Ok(args::explain(&error)),
+    };
+    let kubectl = Kubectl::new(options);
+    match verb {
+        Verb::Client(words) => return client(kubectl, &words).await,
+        Verb::Status(named) => return status::run(&Cluster::find(kubectl, named.name).await?),
+        Verb::Logs {
+            name,
+            follow,
+            previous,
+            tail,
+        } => {
+            let cluster = Cluster::find_by_either(kubectl, name.clone()).await?;
+            let pod = name.filter(|name| *name != cluster.name);
+            let flags = format!("--follow={follow} --previous={previous} --tail={tail}");
+            return Err(cluster.logs(pod.as_deref(), &flags));
+        }
+        Verb::Console { named, port } => {
+            let (cluster, stop) = (Cluster::find(kubectl, named.name).await?, stop_signals()?);
+            tokio::select! {
+                served = console::serve(&cluster, port.unwrap_or(0)) => served?,
+                () = stop => {}
+            }
+        }
+        Verb::Restart(named) => {
+            requests::restart(&Cluster::find(kubectl, named.name).await?).await?
+        }
+        Verb::Replace { pod, yes } => {
+            requests::replace(&Cluster::of_pod(kubectl, &pod).await?, &pod, yes).await?
+        }
+        Verb::TransferLeader { pod } => {
+            requests::transfer(&Cluster::of_pod(kubectl, &pod).await?, &pod).await?
+        }
+        Verb::RecoverQuorum { named, recovery } => {
+            requests::recover(&Cluster::find(kubectl, named.name).await?, &recovery).await?
+        }
+        Verb::Report { named, file } => {
+            report::run(&Cluster::find(kubectl, named.name).await?, &file).await?
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs a verb of `quorate` as a process of its own, while this one forwards its connections.
+async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failure> {
+    let program = [OsString::from("kubectl quorate")];
+    let typed = match Cli::try_parse_from(program.iter().chain(words)) {
+        Ok(typed) if typed.command.is_client() => typed,
+        Ok(_) => {
+            return Err(Failure::usage(
+                "this verb needs no cluster: run it as `quorate`.",
+            ));
+        }
+        Err(error) => return Ok(args::explain(&error)),
+    };
+    let cluster = Cluster::find(kubectl, None).await?;
+    // Signals are awaited from here on, so that keys and forwarding never outlive this process.
+    let unheard = |why| Failure::refused(format!("signals cannot be received: {why}"));
+    let [interrupt, terminate, hangup] = [
+        SignalKind::interrupt(),
+        SignalKind::terminate(),
+        SignalKind::hangup(),
+    ]
+    .map(signal);
+    let (mut interrupt, mut terminate, mut hangup) = (
+        interrupt.map_err(unheard)?,
+        terminate.map_err(unheard)?,
+        hangup.map_err(unheard)?,
+    );
+    let verb = async {
+        let tunnel = Tunnel::open(&cluster, cluster.best_pod()?).await?;
+        let mut command = tokio::process::Command::from(shell::again(&tunnel.common)?);
+        let command = command
+            .args(shell::flags(&tunnel.common))
+            .args(words)
+            .kill_on_drop(true);
+        command
+            .status()
+            .await
+            .map_err(|why| Failure::refused(why.to_string()))
+    };
+    // These see to Ctrl-C themselves, and need the forwarding for it.
+    let is_patient = matches!(
+        typed.command,
+        Command::Shell(_) | Command::Lock(_) | Command::Elect(_)
+    );
+    let code = tokio::select! {
+        status = verb => status?.code(),
+        _ = interrupt.recv(), if !is_patient => None,
+        _ = terminate.recv() => None,
+        _ = hangup.recv() => None,
+    };
+    Ok(ExitCode::from(
+        code.and_then(|code| u8::try_from(code).ok()).unwrap_or(130),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_of_kubernetes_are_ours_wherever_they_stand_but_behind_two_dashes() {
+        let words = Vec::from_iter(
+            "lock l -n data --context=c -- grep -n x"
+                .split(' ')
+                .map(OsString::from),
+        );
+        let Plugin { verb, options } = Plugin::try_parse_from(reordered(&words)).unwrap();
+        assert_eq!(
+            (options.namespace.unwrap(), options.context.unwrap()),
+            ("data".into(), "c".into())
+        );
+        assert!(
+            matches!(verb, Verb::Client(words) if words == ["lock", "l", "--", "grep", "-n", "x"])
+        );
+    }
+}

@@ -1,0 +1,214 @@
+//! What people ask of the operator: each verb shows what will happen, and writes one annotation.
+
+use clap::Args;
+use http_body_util::{BodyExt as _, Limited};
+use quorate_operator::{
+    ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER, ANNOTATION_RESTARTED_AT,
+    ANNOTATION_TRANSFER_LEADER, MemberStatus,
+};
+use serde::Deserialize;
+
+use super::cluster::Cluster;
+use super::console::send;
+use super::status::wrapped;
+use super::tunnel::Tunnel;
+use crate::args::TIMEOUT_DEFAULT;
+use crate::client::Client;
+use crate::commands::report::now;
+use crate::difference::confirm;
+use crate::failure::Failure;
+use crate::output::Table;
+
+pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {
+    let follows = match cluster.object["spec"]["update"]["strategy"] == "Manual" {
+        true => "spec.update.strategy is Manual: the operator names the pods, and you delete them.",
+        false => "Members are restarted one by one, the leader last.",
+    };
+    cluster
+        .annotate(ANNOTATION_RESTARTED_AT, &now(), follows)
+        .await
+}
+
+pub async fn transfer(cluster: &Cluster, pod: &str) -> Result<(), Failure> {
+    let member = cluster.member(pod)?;
+    if member.role != "Voter" || !member.ready {
+        return Err(Failure::refused(format!(
+            "{pod} is no voter that is ready, and so cannot lead."
+        )));
+    }
+    let request = format!("to={},token={}", member.ordinal, now());
+    cluster
+        .annotate(
+            ANNOTATION_TRANSFER_LEADER,
+            &request,
+            &format!("{pod} is made the leader."),
+        )
+        .await
+}
+
+pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result<(), Failure> {
+    let member = cluster.member(pod)?;
+    let id = member.member_id.map(String::from).unwrap_or_default();
+    let others = voters(cluster)
+        .filter(|it| it.ready && it.pod != pod)
+        .count();
+    println!(
+        "{}",
+        wrapped(&format!(
+            "Member {id} in {pod} is removed, its volume is deleted, and a new member copies the data \
+         from the others, of which {others} are ready. The operator waits while that would cost the quorum."
+        ))
+    );
+    if !is_confirmed {
+        confirm("replace it", pod)?;
+    }
+    let request = format!("ordinal={},id={id}", member.ordinal);
+    cluster
+        .annotate(
+            ANNOTATION_REPLACE_MEMBER,
+            &request,
+            &format!("{pod} is replaced."),
+        )
+        .await
+}
+
+fn voters(cluster: &Cluster) -> impl Iterator<Item = &MemberStatus> {
+    cluster
+        .status
+        .members
+        .iter()
+        .filter(|member| member.role == "Voter")
+}
+
+#[derive(Args, Debug)]
+pub struct Recovery {
+    /// The pod that survives [default: the one whose log reaches furthest].
+    #[arg(long, value_name = "POD")]
+    from: Option<String>,
+    /// Do not wait for pods on nodes that cannot be reached, at the risk of two histories.
+    #[arg(long)]
+    force: bool,
+    /// Show what would be lost, and ask for nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short = 'y')]
+    yes: bool,
+}
+
+/// What a member holds, as its `/status` says.
+#[derive(Clone, Debug, Deserialize)]
+struct Held {
+    member_id: String,
+    last_term: u64,
+    last_index: u64,
+    revision: i64,
+}
+
+/// `None` when it does not answer, or not as the member that it should be.
+async fn held(cluster: &Cluster, member: &MemberStatus) -> Option<Held> {
+    let ask = async {
+        let tunnel = Tunnel::open(cluster, &member.pod).await.ok()?;
+        let channel = Client::new(&tunnel.common).ok()?.channel().await.ok()?;
+        let request = http::Request::get("/status")
+            .body(tonic::body::Body::empty())
+            .ok()?;
+        let body = Limited::new(send(channel, request).await.ok()?.into_body(), 1 << 20);
+        serde_json::from_slice::<Held>(&body.collect().await.ok()?.to_bytes()).ok()
+    };
+    let held = tokio::time::timeout(3 * TIMEOUT_DEFAULT, ask)
+        .await
+        .ok()??;
+    (format!("{:0>16}", held.member_id) == String::from(member.member_id?)).then_some(held)
+}
+
+pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failure> {
+    let quorum = cluster.status.quorum.clone().unwrap_or_default();
+    if quorum.state == "True" {
+        return Err(Failure::refused(format!(
+            "{} has a quorum, so there is nothing to recover. For one bad member there is `kubectl quorate replace`.",
+            cluster.name
+        )));
+    }
+    let asked = voters(cluster).map(async |member| (member, held(cluster, member).await));
+    let found = futures_util::future::join_all(asked).await;
+    let mut table = Table::new(&["POD", "STATE", "LAST ENTRY", "REVISION"]);
+    for (member, held) in &found {
+        let [entry, revision] = held
+            .as_ref()
+            .map_or(["no data seen".into(), "-".into()], |it| {
+                [
+                    format!("{} of term {}", it.last_index, it.last_term),
+                    it.revision.to_string(),
+                ]
+            });
+        table.row(vec![
+            member.pod.clone(),
+            member.state.clone(),
+            entry,
+            revision,
+        ]);
+    }
+    println!("{table}");
+    let with_data = Vec::from_iter(
+        found
+            .iter()
+            .filter_map(|(member, held)| Some((*member, held.as_ref()?))),
+    );
+    let end = |held: &Held| (held.last_term, held.last_index);
+    let eligible = with_data
+        .iter()
+        .filter(|(it, _)| recovery.from.as_ref().is_none_or(|pod| *pod == it.pod));
+    let Some(&(survivor, kept)) = eligible.max_by_key(|(_, held)| end(held)) else {
+        return Err(Failure::refused(
+            "no such member answers with its data. Bring one back, or restore a snapshot (docs/backup.md). Nothing was asked.",
+        ));
+    };
+    let pod = &survivor.pod;
+    let others = found
+        .iter()
+        .filter(|(it, held)| it.pod != *pod && held.as_ref().is_none_or(|it| end(it) > end(kept)));
+    let others = Vec::from_iter(others.map(|(it, _)| it.pod.as_str())).join(", ");
+    let lost = match others.as_str() {
+        "" => format!("Lost: nothing, for no member holds more than {pod}."),
+        others => format!(
+            "Lost: every write that was acknowledged behind that entry. Only {others} could hold such \
+             writes, and nobody can say whether there are any. If they can come back, bring them back \
+             instead: that loses nothing."
+        ),
+    };
+    let outage = cluster.object["spec"]["recovery"]["minOutage"]
+        .as_str()
+        .unwrap_or("5m");
+    for paragraph in [
+        format!(
+            "Kept: all that {pod} holds, up to entry {}; that is revision {} or later.",
+            kept.last_index, kept.revision
+        ),
+        lost,
+        format!(
+            "Then: once there has been no quorum for {outage}, {pod} becomes the cluster, and every other member starts anew without its data."
+        ),
+    ] {
+        println!("{}", wrapped(&paragraph));
+    }
+    if recovery.dry_run {
+        return Ok(());
+    }
+    if !recovery.yes {
+        confirm("recover it", &cluster.name)?;
+    }
+    let force = if recovery.force { ",force=true" } else { "" };
+    let request = format!(
+        "from={},epoch={}{force}",
+        survivor.ordinal,
+        cluster.status.epoch.unwrap_or(1)
+    );
+    cluster
+        .annotate(
+            ANNOTATION_RECOVER_QUORUM,
+            &request,
+            "A quorum that returns before it begins calls it off.",
+        )
+        .await
+}

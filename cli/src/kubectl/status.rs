@@ -1,0 +1,279 @@
+//! `kubectl quorate status`: healthy or not, what is awaited, what to do. On one screen.
+
+use std::process::ExitCode;
+
+use quorate_api::moment;
+use quorate_operator::{ConditionStatus, MemberStatus};
+
+use super::advice::{self, Advice, Kind};
+use super::cluster::Cluster;
+use crate::colours::Colours;
+use crate::failure::Failure;
+use crate::output::{Table, printable};
+
+const COLUMNS: usize = 80;
+/// The command and the next prompt take the other two.
+const ROWS: usize = 22;
+
+pub fn run(cluster: &Cluster) -> Result<ExitCode, Failure> {
+    let (is_healthy, text) = screen(cluster);
+    let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
+    let colours = Colours::of_stdout();
+    let first = if is_healthy {
+        colours.green(first)
+    } else {
+        colours.yellow(first)
+    };
+    print!("{first}\n{rest}");
+    Ok(if is_healthy {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+/// Whether all is well, and the fullest account that fits.
+fn screen(cluster: &Cluster) -> (bool, String) {
+    let status = &cluster.status;
+    let mut findings: Vec<(&ConditionStatus, Advice)> = Vec::new();
+    for condition in &status.conditions {
+        let is_said = |(it, _): &(&ConditionStatus, _)| {
+            it.reason == condition.reason || it.message == condition.message
+        };
+        let advice = advice::of(&condition.reason).filter(|_| !findings.iter().any(is_said));
+        findings.extend(advice.map(|advice| (condition, advice)));
+    }
+    // Of those that are wrong, Ready has the worst, and comes first as it is.
+    findings.sort_by_key(|(_, advice)| advice.kind);
+    let ready = status
+        .conditions
+        .iter()
+        .find(|it| it.type_ == "Ready" && it.status == "True");
+    let is_current = status.observed_generation.is_some()
+        && cluster.object["metadata"]["generation"].as_i64() == status.observed_generation;
+    let is_healthy =
+        is_current && ready.is_some() && findings.iter().all(|(_, it)| it.kind != Kind::Wrong);
+
+    let mut head = format!(
+        "{}: {}. {}, {} ready, quorum {}\n",
+        cluster.name,
+        if is_healthy { "healthy" } else { "NOT healthy" },
+        status.phase.as_deref().unwrap_or("No status"),
+        status.ready.as_deref().unwrap_or("none"),
+        status.quorum.as_ref().map_or("Unknown", |it| &it.state),
+    );
+    if !is_current {
+        head += &format!("\n{}\n", wrapped(&filled(cluster, advice::UNSEEN)));
+    }
+    let mut parts = findings.iter().map(|(condition, advice)| {
+        (
+            finding(condition, advice),
+            wrapped(&filled(cluster, advice.text)),
+        )
+    });
+    let quiet = ready.map(|ready| (wrapped(&ready.message), "Do: nothing.".to_owned()));
+    let (first, advice) = parts
+        .next()
+        .or(quiet.filter(|_| is_current))
+        .unwrap_or_default();
+    let others = Vec::from_iter(parts.map(|(said, advice)| format!("\n{said}\n{advice}\n")));
+    let reasons = Vec::from_iter(findings.iter().skip(1).map(|(it, _)| it.reason.as_str()));
+    let describe = filled(cluster, "kubectl describe kvc {name} {-n}");
+
+    let whole = |members: &str, first: &str, rest: &str| {
+        format!("{head}{members}\n{first}\n{advice}\n{rest}")
+    };
+    let brief = format!(
+        "\n{}\n",
+        wrapped(&format!("Also: {}. See: {describe}", reasons.join(", ")))
+    );
+    let brief = if reasons.is_empty() { "" } else { &brief };
+    let (all, unready) = (members(cluster, |_| true), members(cluster, |it| !it.ready));
+    let accounts = [
+        whole(&all, &first, &others.concat()),
+        whole(&all, &first, brief),
+        whole(&unready, &first, brief),
+        whole("", &first, brief),
+    ];
+    let text = accounts
+        .into_iter()
+        .find(|text| rows(text) <= ROWS)
+        .unwrap_or_else(|| {
+            let more = format!("\nAll of it: {describe}\n");
+            let cut = |len| {
+                whole(
+                    "",
+                    &(String::from_iter(first.chars().take(len)) + "…"),
+                    &more,
+                )
+            };
+            let lengths = (0..ROWS).rev().map(|rows| rows * COLUMNS);
+            lengths
+                .map(cut)
+                .find(|text| rows(text) <= ROWS)
+                .unwrap_or_else(|| cut(0))
+        });
+    (is_healthy, printable(text.trim_end()).into_owned() + "\n")
+}
+
+fn finding(condition: &ConditionStatus, advice: &Advice) -> String {
+    let label = match advice.kind {
+        Kind::Wrong => "Wrong",
+        Kind::Awaited => "Awaited",
+        Kind::Chosen => "As asked",
+    };
+    let since = moment::shown(condition.last_transition_time.0.cast_unsigned());
+    format!(
+        "{label}: {} ({} is {} since {since:.19}Z)\n{}",
+        condition.reason,
+        condition.type_,
+        condition.status,
+        wrapped(&condition.message)
+    )
+}
+
+fn members(cluster: &Cluster, is_shown: fn(&&MemberStatus) -> bool) -> String {
+    let shown = Vec::from_iter(cluster.status.members.iter().filter(is_shown));
+    let mut table = Table::new(&["POD", "ROLE", "STATE", "READY", "LAG", "NODE"]);
+    for member in &shown {
+        table.row(vec![
+            member.pod.clone(),
+            if cluster.leads(member) {
+                "Leader"
+            } else {
+                &member.role
+            }
+            .to_owned(),
+            member.state.clone(),
+            if member.ready { "yes" } else { "no" }.to_owned(),
+            member.lag.map_or("-".to_owned(), |lag| lag.to_string()),
+            member
+                .node
+                .as_deref()
+                .unwrap_or("-")
+                .chars()
+                .take(24)
+                .collect(),
+        ]);
+    }
+    if shown.is_empty() {
+        String::new()
+    } else {
+        format!("\n{table}")
+    }
+}
+
+/// With this cluster's names in it, so that commands can be pasted.
+fn filled(cluster: &Cluster, text: &str) -> String {
+    let unready = cluster.status.members.iter().find(|member| !member.ready);
+    let pod = unready.map_or_else(|| format!("{}-0", cluster.name), |it| it.pod.clone());
+    let namespace = format!("-n {}", cluster.namespace);
+    text.replace("{name}", &cluster.name)
+        .replace("{pod}", &pod)
+        .replace("{-n}", &namespace)
+}
+
+/// Broken between words. A line with a command stays whole from there on, so that it can be copied.
+pub fn wrapped(text: &str) -> String {
+    let mut lines = Vec::new();
+    for paragraph in text.lines() {
+        let (prose, command) =
+            paragraph.split_at(paragraph.find("kubectl ").unwrap_or(paragraph.len()));
+        let mut line = String::new();
+        for word in prose.split_inclusive(' ').chain([command]) {
+            if !line.trim().is_empty()
+                && line.chars().count() + word.trim_end().chars().count() > COLUMNS
+            {
+                lines.push(std::mem::take(&mut line).trim_end().to_owned());
+            }
+            line += word;
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}
+
+/// On a terminal.
+fn rows(text: &str) -> usize {
+    text.trim_end()
+        .lines()
+        .map(|line| line.chars().count().div_ceil(COLUMNS).max(1))
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Plugin;
+    use super::super::cluster::Kubectl;
+    use super::*;
+    use clap::Parser as _;
+    use serde_json::json;
+
+    /// Seven members, of which the second is not ready.
+    fn cluster(name: &str, conditions: &[(&str, &str, &str, &str)]) -> Cluster {
+        let member = |at: u32| json!({"ordinal": at, "pod": format!("{name}-{at}"), "role": "Voter", "state": "Running", "ready": at != 1});
+        let condition = |(type_, status, reason, message): &(&str, &str, &str, &str)| {
+            json!({
+                "type": type_, "status": status, "reason": reason, "message": message,
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            })
+        };
+        let object = json!({
+            "metadata": {"name": name, "namespace": "data", "generation": 1},
+            "status": {
+                "observedGeneration": 1,
+                "members": Vec::from_iter((0..7).map(member)),
+                "conditions": Vec::from_iter(conditions.iter().map(condition)),
+            },
+        });
+        Cluster::of(
+            Kubectl::new(Plugin::parse_from(["", "status"]).options),
+            object,
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn every_trouble_of_the_manual_is_named_with_its_remedy_on_one_screen() {
+        let manual = include_str!("../../../docs/troubleshooting.md");
+        let headings = manual.lines().filter_map(|line| line.strip_prefix("### "));
+        let reasons = Vec::from_iter(headings.flat_map(|line| line.split(", ")));
+        let troubles = reasons
+            .iter()
+            .filter(|reason| !advice::QUIET.contains(reason));
+        for reason in troubles.clone() {
+            let advice = advice::of(reason).unwrap();
+            assert_ne!(advice.text, advice::UNKNOWN, "{reason} has no advice");
+            for (name, words) in [("demo".to_owned(), 20), ("n".repeat(45), 400)] {
+                let message = "what ".repeat(words);
+                let also = ("Reconciling", "True", "Hibernated", "and this");
+                let cluster = cluster(&name, &[("Ready", "False", reason, &message), also]);
+                let (is_healthy, text) = screen(&cluster);
+                let remedy = wrapped(&filled(&cluster, advice.text));
+                let says_it =
+                    text.contains(*reason) && text.contains("what what") && text.contains(&remedy);
+                assert!(
+                    !is_healthy && says_it && remedy.starts_with("Do: "),
+                    "{text}"
+                );
+                assert!(rows(&text) <= ROWS && !text.contains("{name}"), "{text}");
+            }
+        }
+        println!(
+            "{} troubles fit {ROWS} rows of {COLUMNS} columns",
+            troubles.count()
+        );
+    }
+
+    #[test]
+    fn a_status_that_the_operator_has_not_renewed_is_not_called_healthy() {
+        let mut cluster = cluster("demo", &[("Ready", "True", "AllReady", "All are ready.")]);
+        assert!(screen(&cluster).0);
+        cluster.object["metadata"]["generation"] = 2.into();
+        let (is_healthy, text) = screen(&cluster);
+        assert!(
+            !is_healthy && text.contains("The operator has not seen"),
+            "{text}"
+        );
+    }
+}

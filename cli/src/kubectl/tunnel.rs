@@ -1,0 +1,159 @@
+//! A local port that leads to a member, and the certificate that it asks for.
+//!
+//! `kubectl port-forward` ends when its pod restarts, and at some resets. So the port is our own,
+//! and kubectl is started again behind it.
+
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Child;
+use tokio::task::JoinSet;
+
+use super::cluster::{Cluster, Kubectl, not_run};
+use crate::args::Common;
+use crate::endpoints::Endpoints;
+use crate::failure::Failure;
+use crate::login::LoginArgs;
+use crate::security::TlsArgs;
+
+/// Forwarding ends and the files go with the value.
+pub struct Tunnel {
+    pub common: Common,
+    _files: tempfile::TempDir,
+    _forwarding: JoinSet<()>,
+}
+
+struct Forward {
+    kubectl: Child,
+    port: u16,
+}
+
+impl Tunnel {
+    pub async fn open(cluster: &Cluster, pod: &str) -> Result<Self, Failure> {
+        let local = |why: io::Error| Failure::refused(format!("no local port or file: {why}"));
+        let files = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
+            .map_err(local)?;
+        let is_secure = cluster.object["spec"]["tls"]["client"]["mode"] != "Disabled";
+        let tls = if is_secure {
+            credentials(cluster, &files).await?
+        } else {
+            TlsArgs::default()
+        };
+        let mut forward = Forward::start(&cluster.kubectl, pod).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await.map_err(local)?;
+        let url = format!(
+            "http{}://{}",
+            if is_secure { "s" } else { "" },
+            listener.local_addr().map_err(local)?
+        );
+        let (kubectl, pod, mut forwarding) =
+            (cluster.kubectl.clone(), pod.to_owned(), JoinSet::new());
+        forwarding.spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                if let Some(mut member) = forward.connect(&kubectl, &pod).await {
+                    let _ = client.set_nodelay(true).and(member.set_nodelay(true));
+                    tokio::spawn(async move {
+                        tokio::io::copy_bidirectional(&mut client, &mut member).await
+                    });
+                }
+            }
+        });
+        let common = Common {
+            endpoints: Endpoints::parse(&url).map_err(Failure::usage)?,
+            context: None,
+            output: None,
+            timeout: None,
+            login: LoginArgs {
+                login: std::env::var("QUORATE_USER").ok(),
+            },
+            tls,
+        };
+        Ok(Self {
+            common,
+            _files: files,
+            _forwarding: forwarding,
+        })
+    }
+}
+
+impl Forward {
+    async fn start(kubectl: &Kubectl, pod: &str) -> Result<Self, Failure> {
+        let pod = format!("pod/{pod}");
+        let mut command = kubectl.command(&["port-forward", "--address=127.0.0.1", &pod, ":2379"]);
+        // In a group of its own, where Ctrl-C at a prompt does not reach it.
+        command
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(not_run)?;
+        let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        // Forwarding from 127.0.0.1:40001 -> 2379
+        let first = said.next_line().await.ok().flatten().unwrap_or_default();
+        let port = first
+            .split_once("127.0.0.1:")
+            .and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+        let Some(port) = port else {
+            let _ = child.start_kill();
+            let why = child.wait_with_output().await.map_err(not_run)?.stderr;
+            return Err(Failure::refused(format!(
+                "{pod}: {}",
+                String::from_utf8_lossy(&why).trim()
+            )));
+        };
+        // It says something about every connection, and must not wait for a reader.
+        let mut errors = child.stderr.take().expect("it is piped");
+        tokio::spawn(async move { tokio::io::copy(&mut errors, &mut tokio::io::sink()).await });
+        tokio::spawn(async move { while let Ok(Some(_)) = said.next_line().await {} });
+        Ok(Self {
+            kubectl: child,
+            port,
+        })
+    }
+
+    async fn connect(&mut self, kubectl: &Kubectl, pod: &str) -> Option<TcpStream> {
+        if !matches!(self.kubectl.try_wait(), Ok(None)) {
+            *self = Self::start(kubectl, pod).await.ok()?;
+        }
+        TcpStream::connect(("127.0.0.1", self.port)).await.ok()
+    }
+}
+
+/// The operator's certificate for applications. Where it issues none, only whom to trust is known:
+/// the Secret of the members is no client's.
+async fn credentials(cluster: &Cluster, folder: &tempfile::TempDir) -> Result<TlsArgs, Failure> {
+    let (spec, name) = (&cluster.object["spec"]["tls"]["client"], &cluster.name);
+    let is_provided = spec["mode"] == "Secret" || spec["mode"] == "CertManager";
+    let (secret, has_pair) = match (&cluster.kubectl.options.secret, is_provided) {
+        (Some(secret), _) => (secret.clone(), true),
+        (None, false) => (format!("{name}-client-credentials"), true),
+        (None, true) => {
+            let named = spec["caSecretName"]
+                .as_str()
+                .or(spec["secretName"].as_str());
+            (
+                named.map_or_else(|| format!("{name}-client-certificate"), str::to_owned),
+                false,
+            )
+        }
+    };
+    let found = cluster.kubectl.get(&[&format!("secret/{secret}")]).await?;
+    let file = |entry: &str| {
+        let pem = STANDARD.decode(found["data"][entry].as_str()?).ok()?;
+        let path = folder.path().join(entry);
+        std::fs::write(&path, pem).ok().map(|()| path)
+    };
+    let [cert, key] =
+        ["tls.crt", "tls.key"].map(|entry| Some(entry).filter(|_| has_pair).and_then(file));
+    let mut tls = TlsArgs::of_files(file("ca.crt"), cert, key);
+    tls.server_name = Some(format!("{name}-client.{}.svc", cluster.namespace));
+    Ok(tls)
+}

@@ -1,0 +1,60 @@
+//! Naming a state of the past: by its revision, or by a moment.
+
+use std::str::FromStr;
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::history::v1::RevisionAtRequest;
+use quorate_api::moment::Moment;
+
+use crate::client::Client;
+use crate::failure::Failure;
+
+#[derive(Clone, Copy, Debug)]
+pub enum When {
+    Revision(i64),
+    Moment(Moment),
+}
+
+impl FromStr for When {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.parse() {
+            Ok(revision @ 1..) => Ok(Self::Revision(revision)),
+            _ => text
+                .parse()
+                .map(Self::Moment)
+                .map_err(|why| format!("{why}; or a revision, such as 42")),
+        }
+    }
+}
+
+impl When {
+    /// The revision that was the newest then.
+    pub async fn revision(self, client: &Client) -> Result<i64, Failure> {
+        let (unix_ms, ago_ms) = match self {
+            Self::Revision(revision) => return Ok(revision),
+            Self::Moment(Moment::At(unix_ms)) => (unix_ms, 0),
+            // 0 would be a time.
+            Self::Moment(Moment::Ago(ago_ms)) => (0, ago_ms.max(1)),
+        };
+        let request = RevisionAtRequest { unix_ms, ago_ms };
+        let call = async |channel| api::history(channel).revision_at(request).await;
+        Ok(client.read("--at", call).await?.revision)
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct At {
+    /// As it was then: a revision, how long ago (90s, 10m, 2h, 7d), or a time as in RFC 3339.
+    #[arg(long, alias = "rev", value_name = "WHEN")]
+    at: Option<When>,
+}
+
+impl At {
+    /// 0 for now.
+    pub async fn revision(&self, client: &Client) -> Result<i64, Failure> {
+        self.at.unwrap_or(When::Revision(0)).revision(client).await
+    }
+}
