@@ -2,8 +2,11 @@
 
 use crate::{chart, faults, planted, tidy};
 use anyhow::{Result, bail};
-use quorate_tools::shell;
+use quorate_tools::{go, shell};
 use std::time::Instant;
+
+/// Kubernetes 1.37. A table of a later release reads the objects of earlier ones.
+const CLIENT_GO: &str = "v0.37.4";
 
 /// Every test that needs nothing but this repository and Rust.
 pub fn test() -> Result<()> {
@@ -100,6 +103,23 @@ fn simulator(options: &[&str], args: &[&str]) -> Result<()> {
 pub fn codegen(check: bool) -> Result<()> {
     let args: &[&str] = if check { &["--check"] } else { &[] };
     shell::run(&built("--example", "codegen")?, args)
+}
+
+/// Writes the table by which stored objects of Kubernetes are read.
+pub fn kubernetes_types() -> Result<()> {
+    let folder = shell::target().join("kubernetes-types");
+    std::fs::create_dir_all(&folder)?;
+    std::fs::copy(
+        shell::root().join("xtask/kubernetes-types/main.go"),
+        folder.join("main.go"),
+    )?;
+    let module = format!("module types\ngo 1.26\nrequire k8s.io/client-go {CLIENT_GO}\n");
+    std::fs::write(folder.join("go.mod"), module)?;
+    let table = shell::with_progress("Go", || go::run(&folder, &["run", "."]))?;
+    Ok(std::fs::write(
+        shell::root().join("api/src/kubernetes/types.txt"),
+        table,
+    )?)
 }
 
 /// Builds another program of this workspace, a `--bin` or an `--example`, and returns its path. The

@@ -1,7 +1,7 @@
 //! `cargo xtask foreign`: OpenStack's tooz and Patroni, unchanged, on three members. The trials are
 //! in `xtask/foreign`, in the language of those two.
 
-use crate::cluster;
+use crate::{cluster, packages};
 use anyhow::{Context, Result};
 use quorate_tools::shell;
 use std::path::Path;
@@ -23,22 +23,7 @@ pub fn run(options: &Options) -> Result<()> {
     let program = cluster::quorate()?.program;
     let has_venv = shell::output(PYTHON, &["-c", "import ensurepip"]).is_ok();
     if !has_venv || !Path::new("/usr/share/postgresql-common/init.d-functions").exists() {
-        let install = [
-            "install",
-            "-y",
-            "-qq",
-            "postgresql",
-            "python3-venv",
-            "openssl",
-        ];
-        shell::run("apt-get", &["update", "-qq"])
-            .and_then(|()| {
-                shell::run_with(
-                    "apt-get",
-                    &install,
-                    &[("DEBIAN_FRONTEND", "noninteractive")],
-                )
-            })
+        packages::install("postgresql python3-venv openssl")
             .context("install Debian's postgresql and python3-venv")?;
     }
     let venv = std::env::temp_dir().join(format!("quorate-venv-{}", std::process::id()));

@@ -3,13 +3,18 @@
 mod bench;
 mod chart;
 mod checks;
+mod clients;
 mod cluster;
 mod compat;
+mod console;
 mod faults;
 mod foreign;
+mod krew;
 mod kube;
 mod nightly;
+mod packages;
 mod planted;
+mod site;
 mod tidy;
 
 use anyhow::Result;
@@ -40,6 +45,20 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Writes `api/src/kubernetes/types.txt` anew, from Kubernetes' Go types (needs Go).
+    KubernetesTypes,
+    /// Builds the web console into `node/console` (needs Node); its subcommands test it.
+    Console(console::Options),
+    /// Runs the example clients in five languages against three members.
+    Clients,
+    /// Packs `kubectl quorate` for krew.
+    Krew {
+        /// Where the archive is going to be published.
+        #[arg(default_value = "https://downloads.example")]
+        url: String,
+    },
+    /// Builds the documentation site, and checks its links.
+    Site,
     /// Runs the simulator, optimised; arguments are its own (`cargo xtask sim -- --help`).
     Sim {
         /// Run the build with planted bugs, to prove that the simulator finds them.
@@ -92,6 +111,11 @@ fn main() -> ExitCode {
         Command::Fix => checks::fix(),
         Command::Tidy => tidy::run(),
         Command::Codegen { check } => checks::codegen(check),
+        Command::KubernetesTypes => checks::kubernetes_types(),
+        Command::Console(options) => console::run(&options),
+        Command::Clients => clients::run(),
+        Command::Krew { url } => krew::run(&url),
+        Command::Site => site::run(),
         Command::Sim { planted, args } => {
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
             if planted {

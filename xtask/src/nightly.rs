@@ -1,6 +1,6 @@
 //! What is too long for every change: run it before an issue is called done.
 
-use crate::{bench, checks, compat, faults, foreign, kube, planted};
+use crate::{bench, checks, compat, console, faults, foreign, kube, planted};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_tools::shell;
@@ -30,6 +30,8 @@ pub enum Part {
     Foreign,
     /// The comparison with etcd, and the long scenarios on Kubernetes.
     Kube,
+    /// The console in all four looks, and with ten million keys.
+    Console,
     /// Long tests of real processes.
     Processes,
     /// Benchmarks beside etcd.
@@ -74,6 +76,19 @@ pub fn run(part: Option<Part>) -> Result<()> {
         }),
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
+        Part::Console => {
+            let all = console::Command::Test {
+                all: true,
+                pictures: false,
+                only: String::new(),
+            };
+            let run = |command| {
+                console::run(&console::Options {
+                    command: Some(command),
+                })
+            };
+            run(all).and_then(|()| run(console::Command::Large))
+        }
         Part::Processes => processes(),
         Part::Bench => {
             bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)

@@ -19,7 +19,7 @@ const LARGER: &[(&str, usize, &str)] = &[
     ("flags", 5, "a flag, its value and its help are one table"),
     (
         "server",
-        11,
+        9,
         "one connection, from its bytes to its answers",
     ),
     (

@@ -1,0 +1,46 @@
+//! `cargo xtask clients`: the programs of `examples/`, with etcd's libraries, on three members.
+
+use crate::cluster::{self, Cluster};
+use crate::{checks, packages};
+use anyhow::{Result, ensure};
+use quorate_tools::shell;
+
+const BASE_PORT: u16 = 24_790;
+
+/// Folder, the program that it needs, Debian's packages of that, and how it is run. `$0` is a
+/// scratch folder.
+#[rustfmt::skip]
+const EXAMPLES: [[&str; 4]; 4] = [
+    ["go", "go", "golang-go", "go run ."],
+    ["python", "python3", "python3-venv",
+        "python3 -m venv $0 && $0/bin/pip install -qr requirements.txt && $0/bin/python main.py"],
+    ["java", "mvn", "maven default-jdk-headless", "mvn -B -q compile exec:java"],
+    ["node", "npm", "npm", "npm ci --silent --ignore-scripts && node main.mjs"],
+];
+
+/// What each of them prints.
+const EXPECTED: &str = "read: hello\nswapped: true\nswapped again: false\nwatched: hello, world\n\
+                        keys after the lease: 0\n";
+
+pub fn run() -> Result<()> {
+    let rust = checks::built("--example", "client")?;
+    let folder = shell::target().join("clients");
+    let cluster = Cluster::start(&cluster::quorate()?, &folder.join("members"), BASE_PORT)?;
+    let mut scripts = vec![("rust", rust)];
+    for [language, program, packages, script] in EXAMPLES {
+        packages::need(program, packages)?;
+        scripts.push((language, format!("cd examples/{language} && {script}")));
+    }
+    for (language, script) in scripts {
+        let script = format!("export ENDPOINT={}; {script}", cluster.endpoint(1));
+        let scratch = folder.join(language);
+        let run = || shell::output("sh", &["-c", &script, &scratch.to_string_lossy()]);
+        let said = shell::with_progress(language, run)?;
+        ensure!(
+            said.to_lowercase().contains(EXPECTED),
+            "{language} said:\n{said}"
+        );
+        println!("clients: {language} ok");
+    }
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! `cargo xtask console`: the web console is built with npm, and tried in Chromium. What comes of
+//! it is committed, so that `cargo build` needs neither.
+
+use crate::{cluster, packages};
+use anyhow::Result;
+use quorate_tools::shell;
+
+#[derive(clap::Args)]
+pub struct Options {
+    #[command(subcommand)]
+    pub command: Option<Command>,
+}
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Checks types and format, and that the committed bundle is what the sources make.
+    Check,
+    /// Drives the console of real clusters in Chromium, each scenario in one of four looks.
+    Test {
+        /// Each scenario in dark and light, at 400 and 1400 pixels.
+        #[arg(long)]
+        all: bool,
+        /// Write the pictures of docs/pictures anew.
+        #[arg(long)]
+        pictures: bool,
+        /// Only scenarios whose name contains this.
+        #[arg(default_value = "")]
+        only: String,
+    },
+    /// Measures page and member with ten million keys.
+    Large,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    packages::need("npm", "npm")?;
+    let npm =
+        |args: &[&str]| shell::run("npm", &[&["--prefix=console", "--silent"], args].concat());
+    npm(&["ci", "--ignore-scripts"])?;
+    let args = match &options.command {
+        None => return npm(&["run", "format"]).and_then(|()| npm(&["run", "build"])),
+        Some(Command::Check) => {
+            return npm(&["run", "check"]).and_then(|()| npm(&["run", "build", "--", "--check"]));
+        }
+        Some(Command::Large) => vec!["console/tests/large.mjs"],
+        Some(Command::Test {
+            all,
+            pictures,
+            only,
+        }) => {
+            let flags = [all.then_some("--all"), pictures.then_some("--pictures")];
+            ["console/tests/run.mjs", only]
+                .into_iter()
+                .chain(flags.into_iter().flatten())
+                .collect()
+        }
+    };
+    packages::need("chromium", "chromium fonts-dejavu-core")?;
+    packages::need("openssl", "openssl")?;
+    let program = cluster::quorate()?.program;
+    shell::run_with(
+        "node",
+        &args,
+        &[("QUORATE_BIN", &program.to_string_lossy())],
+    )
+}

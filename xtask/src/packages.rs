@@ -1,0 +1,20 @@
+//! Programs of the system that a task needs.
+
+use anyhow::{Context, Result};
+use quorate_tools::shell;
+
+/// Installs Debian's packages, separated by spaces, unless the program is there.
+pub fn need(program: &str, packages: &str) -> Result<()> {
+    if shell::output("sh", &["-c", "command -v \"$0\"", program]).is_ok() {
+        return Ok(());
+    }
+    install(packages)
+        .with_context(|| format!("{program} is needed: install it (Debian: {packages})"))
+}
+
+pub fn install(packages: &str) -> Result<()> {
+    shell::run("apt-get", &["update", "-qq"])?;
+    let install = format!("install -y -qq --no-install-recommends {packages}");
+    let args = Vec::from_iter(install.split(' '));
+    shell::run_with("apt-get", &args, &[("DEBIAN_FRONTEND", "noninteractive")])
+}
