@@ -69,7 +69,7 @@ pub fn verbs(bench: &Bench) -> Result<()> {
     plugin.says("put app/secret hunter2", true, "OK")?;
     plugin.says("ls", true, "1 app/")?;
     plugin.says("logs --tail 1", true, "[pod/demo-2/")?;
-    plugin.says("logs demo-1", true, "demo-1")?;
+    plugin.says("logs demo-1", true, "ready to serve client requests")?;
     plugin.says("recover-quorum", false, "has a quorum")?;
     plugin.says("report --file report.json", true, "report.json")?;
     let report = std::fs::read_to_string(bench.run().join("tmp").join("report.json"))?;
