@@ -4,7 +4,7 @@
 //! Must not know: where the value comes from.
 
 use crate::kubernetes;
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 /// Most values in one document: each takes hundreds of bytes here, and two where it is stored.
 pub(crate) const VALUES_MAX: usize = 100_000;
@@ -14,6 +14,10 @@ pub(crate) const VALUES_MAX: usize = 100_000;
 pub struct Document {
     value: Value,
     kind: Option<String>,
+    /// Stored JSON, with nothing changed but the space between its words.
+    laid_out: Option<String>,
+    /// `value` has lost nothing: no digit of a number, no field that is there twice.
+    is_exact: bool,
 }
 
 /// Why a value that looks like a document cannot be shown as one.
@@ -42,16 +46,29 @@ impl Document {
             },
             _ => return Ok(None),
         };
+        let (laid_out, is_exact) = match stored.starts_with(b"k8s") {
+            true => (String::new(), true),
+            false => {
+                let text = String::from_utf8_lossy(stored);
+                let is_whole = words(&text).count() == words(&value.to_string()).count();
+                (lay_out(&text), is_whole && words(&text).all(is_kept))
+            }
+        };
         // Only an API server gives out UIDs: a manifest that somebody keeps here stays as it is.
         let is_object = value["apiVersion"].is_string() && value["metadata"]["uid"].is_string();
         let kind = value["kind"]
             .as_str()
-            .filter(|_| is_object)
+            .filter(|_| is_object && is_exact)
             .map(str::to_owned);
         if kind.is_some() {
             value["metadata"]["resourceVersion"] = mod_revision.to_string().into();
         }
-        Ok(Some(Self { value, kind }))
+        Ok(Some(Self {
+            value,
+            laid_out: Some(laid_out).filter(|it| kind.is_none() && !it.is_empty()),
+            kind,
+            is_exact,
+        }))
     }
 
     /// Of an object of Kubernetes.
@@ -61,11 +78,16 @@ impl Document {
 
     /// All of it, indented.
     pub fn json(&self) -> String {
-        format!("{:#}\n", self.value)
+        let laid_out = self.laid_out.clone();
+        laid_out.unwrap_or_else(|| format!("{:#}\n", self.value))
     }
 
     /// As `kubectl get -o yaml` shows it: without the record of who manages which field.
     pub fn yaml(mut self) -> String {
+        if !self.is_exact {
+            // JSON is YAML too.
+            return self.json();
+        }
         if self.kind.is_some()
             && let Some(metadata) = self.value["metadata"].as_object_mut()
         {
@@ -73,6 +95,54 @@ impl Document {
         }
         serde_saphyr::to_string(&self.value).unwrap_or_else(|_| self.json())
     }
+}
+
+/// The signs, strings, numbers and names of valid JSON.
+fn words(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        let len = match rest.bytes().next()? {
+            b'{' | b'}' | b'[' | b']' | b',' | b':' => 1,
+            b'"' => {
+                let mut is_escaped = true;
+                1 + rest.bytes().position(|byte| {
+                    let ends = byte == b'"' && !is_escaped;
+                    is_escaped = byte == b'\\' && !is_escaped;
+                    ends
+                })?
+            }
+            _ => rest.find([',', ']', '}', ' ', '\t', '\r', '\n'])?,
+        };
+        let word;
+        (word, rest) = rest.split_at(len);
+        Some(word)
+    })
+}
+
+/// Whether a word says the same once it has been parsed. A float holds 15 digits for sure.
+fn is_kept(word: &str) -> bool {
+    !word.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        || word.len() <= 15 && !word.contains(['e', 'E'])
+        || word
+            .parse::<Number>()
+            .is_ok_and(|it| it.to_string() == word)
+}
+
+fn lay_out(text: &str) -> String {
+    let (mut lines, mut depth, mut last) = (String::new(), 0, "");
+    for word in words(text) {
+        let (has_opened, closes) = (matches!(last, "{" | "["), matches!(word, "}" | "]"));
+        depth = depth + usize::from(has_opened) - usize::from(closes);
+        if last == "," || has_opened != closes {
+            lines.push('\n');
+            lines.extend(std::iter::repeat_n("  ", depth));
+        } else if last == ":" {
+            lines.push(' ');
+        }
+        lines.push_str(word);
+        last = word;
+    }
+    lines + "\n"
 }
 
 /// `None` for what is not JSON.
@@ -93,6 +163,23 @@ mod tests {
         assert_eq!(document.unwrap().yaml(), "a: null\nb:\n- 1\n- \"no\"\n");
         for other in [&b"hello"[..], b"{broken", b"12", b"", &[b'['; 10_000]] {
             assert_eq!(Document::read(other, 7), Ok(None));
+        }
+    }
+
+    #[test]
+    fn laying_out_changes_nothing_but_space() {
+        let read = |text: &str| Document::read(text.as_bytes(), 7).unwrap().unwrap();
+        let text = r#"{"a":[],"b":[{},{"c\\":"\" ,]"}, true ,-1.5],"d":{"é":null}}"#;
+        let parsed: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(read(text).json(), format!("{parsed:#}\n"));
+        for lossy in [
+            "[100000000000000000001]",
+            "[1e-400]",
+            r#"{"b":1,"a":2,"b":3}"#,
+        ] {
+            for shown in [read(lossy).json(), read(lossy).yaml()] {
+                assert_eq!(shown.replace([' ', '\n'], ""), lossy);
+            }
         }
     }
 

@@ -312,7 +312,7 @@ fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
 const REMEDIES: &[(&str, &str)] = &[
     (
         "has been compacted",
-        "That revision is gone. Leave out --rev and --at to read the newest.",
+        "That revision is gone. Name a later one; `quorate history KEY` shows those that are left.",
     ),
     (
         "is a future revision",
@@ -421,7 +421,7 @@ mod tests {
         assert_eq!(
             refusal("key \"k\"", "a:1".to_owned(), &status).to_string(),
             "key \"k\": a:1 refused: mvcc: required revision has been compacted\n\
-             That revision is gone. Leave out --rev and --at to read the newest."
+             That revision is gone. Name a later one; `quorate history KEY` shows those that are left."
         );
     }
 }

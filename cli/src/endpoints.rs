@@ -94,6 +94,9 @@ impl Endpoint {
                 ));
             }
         };
+        if rest.contains('@') {
+            return Err("an endpoint has no user or password in it; use --user".to_owned());
+        }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let Some((host, port)) = rest.rsplit_once(':') else {
             return Err(format!("endpoint {text:?} has no port; write {rest}:2379"));

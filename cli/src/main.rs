@@ -11,6 +11,7 @@ mod colours;
 mod commands;
 mod contexts;
 mod difference;
+mod directory;
 mod endpoints;
 mod failure;
 mod input;

@@ -303,6 +303,29 @@ pub fn size(bytes: i64) -> String {
     }
 }
 
+/// Of the narrowest terminal that we write for.
+pub const COLUMNS: usize = 80;
+
+/// Broken between words. A line with a command stays whole from there on, so that it can be copied.
+pub fn wrapped(text: &str) -> String {
+    let mut lines = Vec::new();
+    for paragraph in text.lines() {
+        let (prose, command) =
+            paragraph.split_at(paragraph.find("kubectl ").unwrap_or(paragraph.len()));
+        let mut line = String::new();
+        for word in prose.split_inclusive(' ').chain([command]) {
+            if !line.trim().is_empty()
+                && line.chars().count() + word.trim_end().chars().count() > COLUMNS
+            {
+                lines.push(std::mem::take(&mut line).trim_end().to_owned());
+            }
+            line += word;
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,7 +28,7 @@ export function useRoute(): [page: string, Place] {
     return () => removeEventListener("hashchange", changed);
   }, []);
   const field = (name: string) => percentDecoded(hash.match(`[?&]${name}=([^&]*)`)?.[1] ?? "");
-  const rev = Math.max(0, parseInt(field("rev")) || 0);
+  const rev = Math.min(Math.max(0, parseInt(field("rev")) || 0), Number.MAX_SAFE_INTEGER);
   return [
     hash.match(/^#\/(\w+)/)?.[1] ?? "keys",
     { key: field("key"), folder: field("folder"), rev },

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::client as api;
 use quorate_api::{authpb, etcdserverpb as pb};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
@@ -283,10 +284,28 @@ fn show(permission: &authpb::Permission) -> (Vec<String>, Value) {
     (vec![access, Interval { key, range_end }.shown()], json)
 }
 
-/// The first line of standard input; never of a terminal, which would show it.
+fn ask_unseen(prompt: &str) -> std::io::Result<String> {
+    let stdin = std::io::stdin();
+    let usual = tcgetattr(&stdin)?;
+    let mut unseen = usual.clone();
+    unseen.local_modes = (usual.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(&stdin, OptionalActions::Now, &unseen)?;
+    eprint!("{prompt}");
+    let mut line = String::new();
+    let read = stdin.read_line(&mut line);
+    tcsetattr(&stdin, OptionalActions::Now, &usual)?;
+    read.map(|_| line)
+}
+
+/// The first line of standard input; a terminal does not show it, and asks twice.
 fn read_password() -> Result<String, Failure> {
     let input = if std::io::stdin().is_terminal() {
-        Vec::new()
+        let unread = |why| Failure::usage(format!("the password cannot be read: {why}"));
+        let typed = ask_unseen("Password: ").map_err(unread)?;
+        if typed != ask_unseen("Again: ").map_err(unread)? {
+            return Err(Failure::usage("the passwords differ. Nothing was changed."));
+        }
+        typed.into_bytes()
     } else {
         read_stdin()?
     };

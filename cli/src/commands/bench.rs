@@ -309,12 +309,8 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
             })
         });
         let together = try_join_all(clients).await?.concat();
-        Ok((
-            alone,
-            reads,
-            together.len() as f64 / began.elapsed().as_secs_f64(),
-            together,
-        ))
+        let rate = together.len() as f64 / began.elapsed().as_secs_f64();
+        Ok((alone, reads, rate, together))
     };
     let measured: Result<_, tonic::Status> = measured.await;
     let revoke = async |channel| {
@@ -328,30 +324,18 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
     revoked?;
     let remedy =
         "`quorate bench disk` and `quorate bench network` show whether one of them is the cause.";
-    let mut figures = Vec::from(Figure::times(
-        ["put, median", "put, p99"],
-        alone,
-        50.0,
-        remedy,
-    ));
-    figures.extend(Figure::times(
-        ["get, median", "get, p99"],
-        reads,
-        50.0,
-        remedy,
-    ));
-    figures.extend(Figure::times(
-        ["put by 64, median", "put by 64, p99"],
-        together,
-        200.0,
-        remedy,
-    ));
-    figures.push(Figure {
+    let times = [
+        (["put, median", "put, p99"], alone, 50.0),
+        (["get, median", "get, p99"], reads, 50.0),
+        (["put by 64, median", "put by 64, p99"], together, 200.0),
+    ];
+    let times = times.map(|(names, times, bound)| Figure::times(names, times, bound, remedy));
+    let rate = Figure {
         what: "put by 64, rate",
         value: rate,
         unit: "a second",
         bound: 1000.0,
         remedy,
-    });
-    Ok(figures)
+    };
+    Ok(times.into_iter().flatten().chain([rate]).collect())
 }

@@ -101,6 +101,10 @@ pub async fn complete(line: &str) -> Vec<String> {
             .map(|it| it.get_name().to_owned())
             .collect(),
         (_, Some("KEY" | "PREFIX" | "RANGE_END")) => keys(&words, word).await.unwrap_or_default(),
+        (_, Some("SOURCE" | "DESTINATION")) if word.starts_with(':') => {
+            let keys = keys(&words, &word[1..]).await.unwrap_or_default();
+            keys.iter().map(|key| format!(":{key}")).collect()
+        }
         (_, Some("CONTEXT")) => Contexts::read()
             .unwrap_or_default()
             .contexts

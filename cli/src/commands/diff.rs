@@ -129,7 +129,7 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     }
     changes::apply(&client, &all).await?;
     eprintln!(
-        "{} as at revision {revision} again.",
+        "Reverted {} to revision {revision}.",
         counted(all.len(), "key")
     );
     Ok(())

@@ -1,11 +1,9 @@
 //! `quorate sync`: make a prefix equal to a directory or to another prefix, or the other way round.
-//!
-//! Whoever can write a key chooses its name, so a name leads nowhere outside of the directory.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
@@ -14,10 +12,11 @@ use quorate_api::mvccpb::KeyValue;
 
 use super::context::is_name;
 use crate::args::{Common, Format};
-use crate::changes::{self, Change, Scan, Source};
+use crate::changes::{self, Scan, Source};
 use crate::client::Client;
 use crate::contexts::Contexts;
 use crate::difference::Preview;
+use crate::directory;
 use crate::failure::Failure;
 use crate::input::{Interval, read_file};
 use crate::output::{Printer, counted, shown};
@@ -31,7 +30,7 @@ Examples:
   quorate sync staging:app/ prod:app/       between two contexts
   quorate sync ./config :app/ --delete --dry-run
 
-Only what differs is written, and a key that somebody changes meanwhile is not overwritten. Keys with \
+Only what differs is written, and what somebody changes meanwhile is not overwritten. Keys with \
 a lease are left alone; with a directory, so is every name that begins with a dot.")]
 pub struct SyncArgs {
     /// A directory, :PREFIX, or CONTEXT:PREFIX.
@@ -89,7 +88,16 @@ impl Place {
             }
             Self::Directory(path) => {
                 let mut files = BTreeMap::new();
-                list(path, b"", is_destination, &mut files).map_err(|why| {
+                let root = path.canonicalize();
+                let listed = root.and_then(|root| {
+                    list(
+                        path,
+                        b"",
+                        Some(&*root).filter(|_| !is_destination),
+                        &mut files,
+                    )
+                });
+                listed.map_err(|why| {
                     Failure::usage(format!(
                         "directory {} cannot be used: {why}. Keys are written :PREFIX. Nothing was changed.",
                         path.display()
@@ -101,25 +109,27 @@ impl Place {
     }
 }
 
+/// A link is followed only to a file below `links_within`, as in the volume of a ConfigMap.
 fn list(
     folder: &Path,
     prefix: &[u8],
-    is_destination: bool,
+    links_within: Option<&Path>,
     files: &mut BTreeMap<Vec<u8>, PathBuf>,
 ) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let (path, kind, name) = (entry.path(), entry.file_type()?, entry.file_name());
         let within = [prefix, name.as_bytes()].concat();
+        let stays_within = |root| path.canonicalize().is_ok_and(|it| it.starts_with(root));
         if name.as_bytes().starts_with(b".") {
             continue;
         } else if kind.is_dir() {
-            list(&path, &[&within, &b"/"[..]].concat(), is_destination, files)?;
-        } else if kind.is_file() || !is_destination && path.is_file() {
+            list(&path, &[&within, &b"/"[..]].concat(), links_within, files)?;
+        } else if kind.is_file() || path.is_file() && links_within.is_some_and(stays_within) {
             files.insert(within, path);
         } else {
             return Err(io::Error::other(format!(
-                "{} is no plain file",
+                "{} is no plain file of this directory",
                 path.display()
             )));
         }
@@ -149,11 +159,6 @@ impl Source for Entries {
     }
 }
 
-fn is_file_name(name: &[u8]) -> bool {
-    let is_part = |part: &[u8]| (1..=255).contains(&part.len()) && part[0] != b'.';
-    name.len() <= 2048 && !name.contains(&0) && name.split(|byte| *byte == b'/').all(is_part)
-}
-
 pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
     let (from, to) = (
         Place::parse(&args.source, common)?,
@@ -168,13 +173,13 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
         (Place::Keys(..), Place::Keys(..)) => false,
         _ => true,
     };
-    let (mut all, mut unnamed) = (Vec::new(), 0);
+    let (mut all, mut unnamed) = (Vec::new(), Vec::new());
     changes::compare(
         to.entries(true).await?,
         from.entries(false).await?,
         |mut change| {
-            if has_files && !is_file_name(&change.key) {
-                unnamed += 1;
+            if has_files && !directory::is_file_name(&change.key) {
+                unnamed.push(change.key);
             } else if change.after.is_some() || args.delete {
                 if let Place::Keys(_, prefix) = &to {
                     change.key = [&prefix[..], &change.key].concat().into();
@@ -185,11 +190,15 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
         },
     )
     .await?;
-    if unnamed > 0 {
+    if let Some(first) = unnamed.first() {
         eprintln!(
-            "Left alone: {} that no file may be named after.",
-            counted(unnamed, "key")
+            "Left alone: {} that no file may be named after, such as {}.",
+            counted(unnamed.len(), "key"),
+            shown(first)
         );
+    }
+    if let Place::Directory(folder) = &to {
+        directory::has_room(folder, &all)?;
     }
     let deletes = all
         .iter()
@@ -202,29 +211,6 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
     }
     match &to {
         Place::Keys(client, _) => changes::apply(client, &all).await,
-        Place::Directory(folder) => all.iter().try_for_each(|change| {
-            write(folder, change).map_err(|why| {
-                let name = shown(&change.key);
-                Failure::refused(format!(
-                    "file {name} cannot be written: {why}. Those before it were."
-                ))
-            })
-        }),
+        Place::Directory(folder) => directory::apply(folder, &all),
     }
-}
-
-/// All of a file or nothing. A new one is readable by its owner only.
-fn write(folder: &Path, change: &Change) -> io::Result<()> {
-    let path = folder.join(OsStr::from_bytes(&change.key));
-    let Some(after) = &change.after else {
-        return fs::remove_file(path);
-    };
-    let parent = path.parent().unwrap_or(folder);
-    fs::create_dir_all(parent)?;
-    let mut file = tempfile::NamedTempFile::new_in(parent)?;
-    file.write_all(&after.value)?;
-    if let Ok(old) = fs::metadata(&path) {
-        file.as_file().set_permissions(old.permissions())?;
-    }
-    Ok(file.persist(path).map(drop)?)
 }

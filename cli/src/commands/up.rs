@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::args::{Common, Format};
 use crate::colours::Colours;
 use crate::failure::Failure;
-use crate::output::{Table, json_text, printable};
+use crate::output::{Table, json_text, printable, wrapped};
 
 /// Time `--once` may take when `--timeout` is not given.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -368,7 +368,7 @@ impl Picture {
 
     fn members(&self) -> Table {
         let mut table = Table::new(&[
-            "SLOT", "MEMBER", "ROLE", "STATE", "READY", "ENDPOINT", "LAG", "VERSION",
+            "SLOT", "MEMBER", "ROLE", "STATE", "READY", "ENDPOINT", "LAG",
         ]);
         for member in &self.status.members {
             let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
@@ -386,7 +386,6 @@ impl Picture {
                 member
                     .lag
                     .map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
-                or_dash(&member.version),
             ]);
         }
         table
@@ -409,7 +408,7 @@ fn state(member: &MemberStatus) -> &str {
     }
 }
 
-/// A condition on one line, coloured by whether it is as it should be.
+/// A condition, coloured by whether it is as it should be; if it is not, with its message.
 fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
     /// Conditions that are good when they are `False`.
     const GOOD_WHEN_FALSE: [&str; 2] = ["Reconciling", "Stalled"];
@@ -425,10 +424,11 @@ fn condition_line(condition: &ConditionStatus, colours: Colours) -> String {
         _ => colours.red(&status),
     };
     let message = printable(condition.message.lines().next().unwrap_or_default());
-    format!(
-        "{:<24}{status}{:<20}{message}\n",
-        condition.type_, condition.reason
-    )
+    let line = format!("{:<24}{status}{}\n", condition.type_, condition.reason);
+    match condition.status == good || message.is_empty() {
+        true => line,
+        false => format!("{line}{}\n", wrapped(&format!("  {message}"))),
+    }
 }
 
 /// How many letters of a line are seen: all but colour codes.

@@ -10,14 +10,13 @@ use serde::Deserialize;
 
 use super::cluster::Cluster;
 use super::console::send;
-use super::status::wrapped;
 use super::tunnel::Tunnel;
 use crate::args::TIMEOUT_DEFAULT;
 use crate::client::Client;
 use crate::commands::report::now;
 use crate::difference::confirm;
 use crate::failure::Failure;
-use crate::output::Table;
+use crate::output::{Table, wrapped};
 
 pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {
     let follows = match cluster.object["spec"]["update"]["strategy"] == "Manual" {
@@ -122,18 +121,9 @@ async fn held(cluster: &Cluster, member: &MemberStatus) -> Option<Held> {
     (format!("{:0>16}", held.member_id) == String::from(member.member_id?)).then_some(held)
 }
 
-pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failure> {
-    let quorum = cluster.status.quorum.clone().unwrap_or_default();
-    if quorum.state == "True" {
-        return Err(Failure::refused(format!(
-            "{} has a quorum, so there is nothing to recover. For one bad member there is `kubectl quorate replace`.",
-            cluster.name
-        )));
-    }
-    let asked = voters(cluster).map(async |member| (member, held(cluster, member).await));
-    let found = futures_util::future::join_all(asked).await;
+fn holdings(found: &[(&MemberStatus, Option<Held>)]) -> Table {
     let mut table = Table::new(&["POD", "STATE", "LAST ENTRY", "REVISION"]);
-    for (member, held) in &found {
+    for (member, held) in found {
         let [entry, revision] = held
             .as_ref()
             .map_or(["no data seen".into(), "-".into()], |it| {
@@ -149,7 +139,20 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
             revision,
         ]);
     }
-    println!("{table}");
+    table
+}
+
+pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failure> {
+    let quorum = cluster.status.quorum.clone().unwrap_or_default();
+    if quorum.state == "True" {
+        return Err(Failure::refused(format!(
+            "{} has a quorum, so there is nothing to recover. For one bad member there is `kubectl quorate replace`.",
+            cluster.name
+        )));
+    }
+    let asked = voters(cluster).map(async |member| (member, held(cluster, member).await));
+    let found = futures_util::future::join_all(asked).await;
+    println!("{}", holdings(&found));
     let with_data = Vec::from_iter(
         found
             .iter()
@@ -195,6 +198,14 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
     if recovery.dry_run {
         return Ok(());
     }
+    ask_for(cluster, recovery, survivor).await
+}
+
+async fn ask_for(
+    cluster: &Cluster,
+    recovery: &Recovery,
+    survivor: &MemberStatus,
+) -> Result<(), Failure> {
     if !recovery.yes {
         confirm("recover it", &cluster.name)?;
     }

@@ -9,9 +9,8 @@ use super::advice::{self, Advice, Kind};
 use super::cluster::Cluster;
 use crate::colours::Colours;
 use crate::failure::Failure;
-use crate::output::{Table, printable};
+use crate::output::{COLUMNS, Table, printable, wrapped};
 
-const COLUMNS: usize = 80;
 /// The command and the next prompt take the other two.
 const ROWS: usize = 22;
 
@@ -32,11 +31,10 @@ pub fn run(cluster: &Cluster) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Whether all is well, and the fullest account that fits.
-fn screen(cluster: &Cluster) -> (bool, String) {
-    let status = &cluster.status;
+/// What there is to say about, each thing once, the worst first.
+fn findings(conditions: &[ConditionStatus]) -> Vec<(&ConditionStatus, Advice)> {
     let mut findings: Vec<(&ConditionStatus, Advice)> = Vec::new();
-    for condition in &status.conditions {
+    for condition in conditions {
         let is_said = |(it, _): &(&ConditionStatus, _)| {
             it.reason == condition.reason || it.message == condition.message
         };
@@ -45,6 +43,13 @@ fn screen(cluster: &Cluster) -> (bool, String) {
     }
     // Of those that are wrong, Ready has the worst, and comes first as it is.
     findings.sort_by_key(|(_, advice)| advice.kind);
+    findings
+}
+
+/// Whether all is well, and the fullest account that fits.
+fn screen(cluster: &Cluster) -> (bool, String) {
+    let status = &cluster.status;
+    let findings = findings(&status.conditions);
     let ready = status
         .conditions
         .iter()
@@ -171,26 +176,6 @@ fn filled(cluster: &Cluster, text: &str) -> String {
     text.replace("{name}", &cluster.name)
         .replace("{pod}", &pod)
         .replace("{-n}", &namespace)
-}
-
-/// Broken between words. A line with a command stays whole from there on, so that it can be copied.
-pub fn wrapped(text: &str) -> String {
-    let mut lines = Vec::new();
-    for paragraph in text.lines() {
-        let (prose, command) =
-            paragraph.split_at(paragraph.find("kubectl ").unwrap_or(paragraph.len()));
-        let mut line = String::new();
-        for word in prose.split_inclusive(' ').chain([command]) {
-            if !line.trim().is_empty()
-                && line.chars().count() + word.trim_end().chars().count() > COLUMNS
-            {
-                lines.push(std::mem::take(&mut line).trim_end().to_owned());
-            }
-            line += word;
-        }
-        lines.push(line);
-    }
-    lines.join("\n")
 }
 
 /// On a terminal.

@@ -60,7 +60,7 @@ fn the_tree_and_the_past_of_a_key_are_shown_and_can_be_returned_to() {
             ),
             (
                 "quorate revert app/conf >/dev/null; quorate get app/conf",
-                "revision 4 again. app/conf a",
+                "to revision 4. app/conf a",
             ),
             (
                 "quorate put app/lock x --lease $(quorate lease grant 600)",
@@ -148,7 +148,11 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
             ),
             (
                 "cat out/db/url; rm out/conf; echo new >out/new; quorate sync out :app/; echo .",
-                "uLeft alone: 1 key that no file may be named after. create app/new .",
+                "uLeft alone: 1 key that no file may be named after, such as \"../escape\". create app/new .",
+            ),
+            (
+                "mkdir in; echo x >in/a; ln -s a in/b; quorate sync in :in/; ln -s ../all in/c; ! quorate sync in :in/",
+                "in/c is no plain file of this directory",
             ),
             (
                 "quorate sync out :app/ --delete -y; quorate list app/",
@@ -200,6 +204,10 @@ fn contexts_the_prompt_and_completion_reach_the_cluster() {
                 "OK app/conf app/db/ .",
             ),
             (tab, "app/conf app/db/ ."),
+            (
+                r#""$0" __complete 'quorate --timeout 30 sync :ap'"#,
+                ":app/",
+            ),
             (
                 r#""$0" __complete 'quorate member l'; "$0" __complete 'quorate ls --context h'"#,
                 "list here",

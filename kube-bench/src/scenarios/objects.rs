@@ -83,6 +83,13 @@ fn served(bench: &Bench) -> Result<Vec<Value>> {
     let resources = Vec::from_iter(resources.lines()).join(",");
     // As JSON, so that a fault of our YAML parser cannot hide on both sides.
     let mut list = bench.json(&["get", "--all-namespaces", &resources])?;
+    // The one default that the API server adds when it reads.
+    let items = list["items"].as_array_mut().into_iter().flatten();
+    let claims =
+        items.filter_map(|it| it.pointer_mut("/spec/volumeClaimTemplates")?.as_array_mut());
+    for claim in claims.flatten().filter_map(Value::as_object_mut) {
+        claim.retain(|field, _| field != "apiVersion" && field != "kind");
+    }
     serde_json::from_value(list["items"].take()).context("no items")
 }
 

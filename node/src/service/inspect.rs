@@ -140,7 +140,7 @@ impl Call<'_> {
                     && client.authorize(&reader, Asked::Revoke(id)).is_ok(),
             })
         };
-        let leases = join_all(ids.into_iter().map(|id| listed(id))).await;
+        let leases = join_all(ids.into_iter().map(listed)).await;
         Ok((leases.into_iter().flatten().collect(), next))
     }
 

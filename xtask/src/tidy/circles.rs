@@ -17,11 +17,7 @@ const FILES_MAX: usize = 3;
 /// Folders with a larger circle, how large it may be, and why there is one. The number only falls.
 const LARGER: &[(&str, usize, &str)] = &[
     ("flags", 5, "a flag, its value and its help are one table"),
-    (
-        "server",
-        9,
-        "one connection, from its bytes to its answers",
-    ),
+    ("server", 9, "one connection, from its bytes to its answers"),
     (
         "storage/revision_log",
         13,

@@ -1,0 +1,161 @@
+//! Keys as the files of a directory.
+//!
+//! Whoever can write a key chooses its name, so a name leads nowhere outside of the directory: not
+//! by its parts, and not through a link.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::io::Errno;
+
+use crate::changes::Change;
+use crate::failure::Failure;
+use crate::output::shown;
+
+/// Without `NONBLOCK`, a pipe in the place of a file would be waited for.
+const READ: OFlags = OFlags::RDONLY
+    .union(OFlags::NOFOLLOW)
+    .union(OFlags::NONBLOCK);
+
+pub fn is_file_name(name: &[u8]) -> bool {
+    let is_part = |part: &[u8]| (1..=255).contains(&part.len()) && part[0] != b'.';
+    name.len() <= 2048 && !name.contains(&0) && name.split(|byte| *byte == b'/').all(is_part)
+}
+
+/// `a` and `a/b` can both be keys, but not both be files. The changes are in the order of names.
+pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
+    let path = |name: &[u8]| folder.join(OsStr::from_bytes(name));
+    let will_be_file = |name: &[u8]| match changes.binary_search_by(|it| it.key[..].cmp(name)) {
+        Ok(at) => changes[at].after.is_some(),
+        Err(_) => path(name).is_file(),
+    };
+    for Change { key, .. } in changes.iter().filter(|it| it.after.is_some()) {
+        let mut folders = (0..key.len())
+            .filter(|at| key[*at] == b'/')
+            .map(|at| &key[..at]);
+        let both = folders.find(|it| will_be_file(it));
+        if let Some(name) = both.or_else(|| path(key).is_dir().then_some(key)) {
+            return Err(Failure::refused(format!(
+                "{} would have to be a file and a directory. Rename one of them, or use \
+                 `quorate export`. Nothing was changed.",
+                shown(name)
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Changes nothing unless every file is still as it was compared.
+pub fn apply(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
+    let failed = |change: &Change, why: io::Error, then: &str| {
+        let name = shown(&change.key);
+        Failure::refused(format!("file {name} cannot be written: {why}. {then}."))
+    };
+    for change in changes {
+        check(folder, change).map_err(|why| failed(change, why, "Nothing was changed"))?;
+    }
+    changes.iter().try_for_each(|change| {
+        write(folder, change).map_err(|why| failed(change, why, "Those before it were"))
+    })
+}
+
+/// The directory that holds a name, and the name's last part.
+fn parent<'a>(folder: &Path, name: &'a [u8], creates: bool) -> io::Result<(OwnedFd, &'a [u8])> {
+    if creates {
+        fs::create_dir_all(folder)?;
+    }
+    let mut parts = name.split(|byte| *byte == b'/');
+    let (mut parent, last) = (File::open(folder)?.into(), parts.next_back());
+    for part in parts {
+        match creates.then(|| mkdirat(&parent, part, Mode::from_raw_mode(0o777))) {
+            None | Some(Ok(()) | Err(Errno::EXIST)) => {}
+            Some(Err(why)) => return Err(why.into()),
+        }
+        parent = openat(&parent, part, READ | OFlags::DIRECTORY, Mode::empty())?;
+    }
+    Ok((parent, last.unwrap_or(name)))
+}
+
+fn check(folder: &Path, change: &Change) -> io::Result<()> {
+    use io::ErrorKind::{NotADirectory, NotFound};
+    let before = change.before.as_ref().map(|kv| &kv.value[..]);
+    let read = parent(folder, &change.key, false).and_then(|(parent, name)| {
+        let file = File::from(openat(parent, name, READ, Mode::empty())?);
+        let (mut bytes, len) = (Vec::new(), before.unwrap_or_default().len() as u64);
+        file.take(len + 1).read_to_end(&mut bytes).map(|_| bytes)
+    });
+    match read {
+        Ok(now) if before == Some(&now) => Ok(()),
+        Err(why) if before.is_none() && matches!(why.kind(), NotFound | NotADirectory) => Ok(()),
+        Err(why) if why.kind() != NotFound => Err(why),
+        _ => Err(io::Error::other("somebody has changed it meanwhile")),
+    }
+}
+
+/// All of a file or nothing. A new one is readable by its owner only.
+fn write(folder: &Path, change: &Change) -> io::Result<()> {
+    let (parent, name) = parent(folder, &change.key, change.after.is_some())?;
+    let Some(after) = &change.after else {
+        return Ok(unlinkat(parent, name, AtFlags::empty())?);
+    };
+    let draft = format!(".quorate-{}", std::process::id());
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+    let mut file = File::from(openat(&parent, &draft, flags, Mode::RUSR | Mode::WUSR)?);
+    let written = file.write_all(&after.value).and_then(|()| {
+        if let Ok(old) = openat(&parent, name, READ, Mode::empty()) {
+            file.set_permissions(File::from(old).metadata()?.permissions())?;
+        }
+        Ok(renameat(&parent, &draft, &parent, name)?)
+    });
+    written.inspect_err(|_| {
+        let _ = unlinkat(&parent, &draft, AtFlags::empty());
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_api::mvccpb::KeyValue;
+
+    fn put(name: &'static str, before: Option<&'static str>) -> Change {
+        let kv = |value: &'static str| KeyValue {
+            value: value.into(),
+            ..KeyValue::default()
+        };
+        Change::put(name.into(), before.map(kv), "new".into())
+    }
+
+    #[test]
+    fn a_file_that_was_edited_since_it_was_compared_stops_all_changes() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        fs::write(folder.join("b"), "old, and more").unwrap();
+        for seen in [None, Some("old")] {
+            let refusal = apply(folder, &[put("a/1", None), put("b", seen)]).unwrap_err();
+            assert!(refusal.to_string().contains("meanwhile"), "{refusal}");
+            assert!(!folder.join("a").exists());
+        }
+        apply(folder, &[put("a/1", None), put("b", Some("old, and more"))]).unwrap();
+        assert_eq!(fs::read(folder.join("a/1")).unwrap(), b"new");
+    }
+
+    #[test]
+    fn a_link_that_has_come_since_is_not_followed() {
+        let [folder, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        std::os::unix::fs::symlink(outside.path(), folder.path().join("a")).unwrap();
+        apply(folder.path(), &[put("a/1", None)]).unwrap_err();
+        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_key_that_is_a_folder_too_is_refused_beforehand() {
+        let folder = Path::new("absent");
+        has_room(folder, &[put("a", None), put("ab/c", None)]).unwrap();
+        has_room(folder, &[put("a", None), put("a/b", None)]).unwrap_err();
+    }
+}
