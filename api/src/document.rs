@@ -62,6 +62,7 @@ impl Document {
             .map(str::to_owned);
         if kind.is_some() {
             value["metadata"]["resourceVersion"] = mod_revision.to_string().into();
+            kubernetes::as_served(&mut value);
         }
         Ok(Some(Self {
             value,

@@ -310,8 +310,11 @@ pub const COLUMNS: usize = 80;
 pub fn wrapped(text: &str) -> String {
     let mut lines = Vec::new();
     for paragraph in text.lines() {
-        let (prose, command) =
-            paragraph.split_at(paragraph.find("kubectl ").unwrap_or(paragraph.len()));
+        // In backticks it is part of a sentence.
+        let command = paragraph
+            .find("kubectl ")
+            .filter(|at| !paragraph[..*at].ends_with('`'));
+        let (prose, command) = paragraph.split_at(command.unwrap_or(paragraph.len()));
         let mut line = String::new();
         for word in prose.split_inclusive(' ').chain([command]) {
             if !line.trim().is_empty()

@@ -21,7 +21,7 @@ const AT_THE_ROOT: [&str; 5] = [
 pub fn run() -> Result<()> {
     let (folder, program) = (
         shell::target().join("site"),
-        checks::built("--bin", "quorate")?,
+        std::env::var("QUORATE_BIN").or_else(|_| checks::built("--bin", "quorate"))?,
     );
     let source = folder.join("src");
     if folder.exists() {

@@ -4,7 +4,10 @@
 //! a time is written is known only to the Go types, from which `types.txt` is generated. A field of
 //! a later Kubernetes is shown by its number. Must not know: keys, revisions.
 
+mod definition;
 mod schema;
+
+pub(crate) use definition::as_served;
 
 use crate::document::{self, Unreadable, VALUES_MAX};
 use base64::Engine;

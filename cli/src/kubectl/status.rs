@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use quorate_api::moment;
-use quorate_operator::{ConditionStatus, MemberStatus};
+use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 
 use super::advice::{self, Advice, Kind};
 use super::cluster::Cluster;
@@ -32,8 +32,14 @@ pub fn run(cluster: &Cluster) -> Result<ExitCode, Failure> {
 }
 
 /// What there is to say about, each thing once, the worst first.
-fn findings(conditions: &[ConditionStatus]) -> Vec<(&ConditionStatus, Advice)> {
+fn findings(status: &KvClusterStatus) -> Vec<(&ConditionStatus, Advice)> {
     let mut findings: Vec<(&ConditionStatus, Advice)> = Vec::new();
+    // A cluster that does not exist yet has lost no quorum, and nobody to reach.
+    let is_new = status.phase.as_deref() == Some("Bootstrapping");
+    let mut conditions = Vec::from_iter(&status.conditions);
+    conditions.retain(|it| !is_new || it.reason != "NoQuorum");
+    // Ready has the worst, in the most words.
+    conditions.sort_by_key(|it| (it.reason == "Unreachable" && is_new, it.type_ != "Ready"));
     for condition in conditions {
         let is_said = |(it, _): &(&ConditionStatus, _)| {
             it.reason == condition.reason || it.message == condition.message
@@ -41,7 +47,6 @@ fn findings(conditions: &[ConditionStatus]) -> Vec<(&ConditionStatus, Advice)> {
         let advice = advice::of(&condition.reason).filter(|_| !findings.iter().any(is_said));
         findings.extend(advice.map(|advice| (condition, advice)));
     }
-    // Of those that are wrong, Ready has the worst, and comes first as it is.
     findings.sort_by_key(|(_, advice)| advice.kind);
     findings
 }
@@ -49,7 +54,7 @@ fn findings(conditions: &[ConditionStatus]) -> Vec<(&ConditionStatus, Advice)> {
 /// Whether all is well, and the fullest account that fits.
 fn screen(cluster: &Cluster) -> (bool, String) {
     let status = &cluster.status;
-    let findings = findings(&status.conditions);
+    let findings = findings(status);
     let ready = status
         .conditions
         .iter()
@@ -68,12 +73,12 @@ fn screen(cluster: &Cluster) -> (bool, String) {
         status.quorum.as_ref().map_or("Unknown", |it| &it.state),
     );
     if !is_current {
-        head += &format!("\n{}\n", wrapped(&filled(cluster, advice::UNSEEN)));
+        head += &format!("\n{}\n", wrapped(&filled(cluster, advice::UNSEEN, "")));
     }
     let mut parts = findings.iter().map(|(condition, advice)| {
         (
             finding(condition, advice),
-            wrapped(&filled(cluster, advice.text)),
+            wrapped(&filled(cluster, advice.text, &condition.message)),
         )
     });
     let quiet = ready.map(|ready| (wrapped(&ready.message), "Do: nothing.".to_owned()));
@@ -83,7 +88,7 @@ fn screen(cluster: &Cluster) -> (bool, String) {
         .unwrap_or_default();
     let others = Vec::from_iter(parts.map(|(said, advice)| format!("\n{said}\n{advice}\n")));
     let reasons = Vec::from_iter(findings.iter().skip(1).map(|(it, _)| it.reason.as_str()));
-    let describe = filled(cluster, "kubectl describe kvc {name} {-n}");
+    let describe = filled(cluster, "kubectl describe kvc {name} {-n}", "");
 
     let whole = |members: &str, first: &str, rest: &str| {
         format!("{head}{members}\n{first}\n{advice}\n{rest}")
@@ -168,10 +173,21 @@ fn members(cluster: &Cluster, is_shown: fn(&&MemberStatus) -> bool) -> String {
     }
 }
 
-/// With this cluster's names in it, so that commands can be pasted.
-fn filled(cluster: &Cluster, text: &str) -> String {
-    let unready = cluster.status.members.iter().find(|member| !member.ready);
-    let pod = unready.map_or_else(|| format!("{}-0", cluster.name), |it| it.pod.clone());
+/// With this cluster's names in it, so that commands can be pasted. The pod is one that the
+/// message names, if it can be: a learner that was given up is no member any more.
+fn filled(cluster: &Cluster, text: &str, message: &str) -> String {
+    let (members, stem) = (&cluster.status.members, format!("{}-", cluster.name));
+    let named = message.split(&stem).skip(1).filter_map(|rest| {
+        let ordinal = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+        (!ordinal.is_empty()).then(|| format!("{stem}{ordinal}"))
+    });
+    let unready = members
+        .iter()
+        .filter(|it| !it.ready)
+        .map(|it| it.pod.clone());
+    let is_ready = |pod: &String| members.iter().any(|it| it.ready && it.pod == *pod);
+    let pod = named.chain(unready).min_by_key(is_ready);
+    let pod = pod.unwrap_or_else(|| "POD".to_owned());
     let namespace = format!("-n {}", cluster.namespace);
     text.replace("{name}", &cluster.name)
         .replace("{pod}", &pod)
@@ -234,7 +250,7 @@ mod tests {
                 let also = ("Reconciling", "True", "Hibernated", "and this");
                 let cluster = cluster(&name, &[("Ready", "False", reason, &message), also]);
                 let (is_healthy, text) = screen(&cluster);
-                let remedy = wrapped(&filled(&cluster, advice.text));
+                let remedy = wrapped(&filled(&cluster, advice.text, ""));
                 let says_it =
                     text.contains(*reason) && text.contains("what what") && text.contains(&remedy);
                 assert!(
@@ -247,6 +263,30 @@ mod tests {
         println!(
             "{} troubles fit {ROWS} rows of {COLUMNS} columns",
             troubles.count()
+        );
+    }
+
+    #[test]
+    fn a_cluster_that_cannot_begin_is_told_the_cause_and_not_to_recover() {
+        let mut cluster = cluster(
+            "demo",
+            &[
+                ("Available", "False", "NoQuorum", "It does not exist yet."),
+                ("Quorum", "Unknown", "Unreachable", "Nobody answers."),
+                (
+                    "Stalled",
+                    "True",
+                    "VolumePending",
+                    "data-demo-9 gets no volume.",
+                ),
+            ],
+        );
+        cluster.status.phase = Some("Bootstrapping".to_owned());
+        let (_, text) = screen(&cluster);
+        let cause = text.find("describe pvc data-demo-9");
+        assert!(
+            cause.is_some() && cause < text.find("Unreachable") && !text.contains("recover"),
+            "{text}"
         );
     }
 

@@ -190,13 +190,15 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
             "kubectl describe does not say {part:?}:\n{describe}"
         );
     }
-    let screen = Plugin::new(cluster)?.says("status", false, reason)?;
+    let screen = Plugin::new(cluster)?.says("status", reason == "Paused", reason)?;
     let rows: usize = screen
         .lines()
         .map(|line| line.chars().count().div_ceil(80).max(1))
         .sum();
     ensure!(
-        rows <= 22 && screen.contains("\nDo: "),
+        rows <= 22
+            && screen.contains("\nDo: ")
+            && screen.contains("recover-quorum") == reason.contains("Quorum"),
         "kubectl quorate status says:\n{screen}"
     );
     print!("{screen}");
