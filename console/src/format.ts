@@ -2,10 +2,11 @@
 
 export type Int = string | number | undefined;
 
-const grouped = new Intl.NumberFormat("en");
+// Intl would do, but takes longer to start than all the rest of the page.
+const grouped = (whole: number) => String(whole).replace(/\B(?=(\d{3})+$)/g, ",");
 
 export const int = (value: Int) => Number(value ?? 0);
-export const count = (value: Int) => grouped.format(int(value));
+export const count = (value: Int) => grouped(Math.round(int(value)));
 export const counted = (value: Int, noun: string) =>
   `${count(value)} ${noun}${int(value) === 1 ? "" : "s"}`;
 export const leaseId = (id: string) => BigInt.asUintN(64, BigInt(id)).toString(16);

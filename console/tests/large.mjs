@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { connect } from "node:http2";
+import { cpus } from "node:os";
+import { setTimeout as pause } from "node:timers/promises";
 import { Reader, launch } from "./browser.mjs";
 import { stopAll, until, up } from "./cluster.mjs";
 
@@ -48,6 +50,15 @@ async function fill(origin) {
   session.close();
 }
 
+/** Members that store what they were given, and a browser that starts or ends, take the cores. */
+const rest = () =>
+  until("the machine is at rest", async () => {
+    const idleMs = () => cpus().reduce((sum, cpu) => sum + cpu.times.idle, 0) / cpus().length;
+    const before = idleMs();
+    await pause(1000);
+    return idleMs() - before > 800;
+  });
+
 const browser = await launch();
 try {
   const config = { "max-txn-ops": String(BATCH), "election-timeout": "5000" };
@@ -73,6 +84,7 @@ try {
     (it) => /children|range|changes|search/.test(it.url()) && asked.push(it),
   );
 
+  await rest();
   await reader.open("keys");
   await reader.row("deep/").click();
   for (const depth of [2, 3, 4])
@@ -94,6 +106,7 @@ try {
     .waitFor({ timeout: 120_000 });
   const [searchMs, pauseMs] = [Date.now() - began, await reader.page.evaluate("longest")];
   await reader.page.close();
+  await rest();
 
   // The same requests again, without a browser on the same cores: the whole round trip of each.
   const times = { click: [], search: [] };
