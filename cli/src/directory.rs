@@ -8,9 +8,10 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, open, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
 use crate::changes::Change;
@@ -21,6 +22,12 @@ use crate::output::shown;
 const READ: OFlags = OFlags::RDONLY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::NONBLOCK);
+
+/// Where a path leads now. If a link takes that place later, it is not followed.
+pub fn resolved(folder: &Path) -> PathBuf {
+    let absent = |_| folder.components().collect();
+    folder.canonicalize().unwrap_or_else(absent)
+}
 
 pub fn is_file_name(name: &[u8]) -> bool {
     let is_part = |part: &[u8]| (1..=255).contains(&part.len()) && part[0] != b'.';
@@ -70,7 +77,8 @@ fn parent<'a>(folder: &Path, name: &'a [u8], creates: bool) -> io::Result<(Owned
         fs::create_dir_all(folder)?;
     }
     let mut parts = name.split(|byte| *byte == b'/');
-    let (mut parent, last) = (File::open(folder)?.into(), parts.next_back());
+    let last = parts.next_back();
+    let mut parent = open(folder, READ | OFlags::DIRECTORY, Mode::empty())?;
     for part in parts {
         match creates.then(|| mkdirat(&parent, part, Mode::from_raw_mode(0o777))) {
             None | Some(Ok(()) | Err(Errno::EXIST)) => {}
@@ -89,26 +97,40 @@ fn check(folder: &Path, change: &Change) -> io::Result<()> {
         let (mut bytes, len) = (Vec::new(), before.unwrap_or_default().len() as u64);
         file.take(len + 1).read_to_end(&mut bytes).map(|_| bytes)
     });
+    let is_link = |why: &io::Error| Errno::from_io_error(why) == Some(Errno::LOOP);
     match read {
         Ok(now) if before == Some(&now) => Ok(()),
         Err(why) if before.is_none() && matches!(why.kind(), NotFound | NotADirectory) => Ok(()),
-        Err(why) if why.kind() != NotFound => Err(why),
+        Err(why) if why.kind() != NotFound && !is_link(&why) => Err(why),
         _ => Err(io::Error::other("somebody has changed it meanwhile")),
     }
 }
 
+/// With the directories that become empty by it: a key may have their name next.
+fn remove(folder: &Path, name: &[u8], kind: AtFlags) -> io::Result<()> {
+    let (parent, last) = parent(folder, name, false)?;
+    unlinkat(parent, last, kind)?;
+    if let Some(slash) = name.iter().rposition(|byte| *byte == b'/') {
+        let _ = remove(folder, &name[..slash], AtFlags::REMOVEDIR);
+    }
+    Ok(())
+}
+
 /// All of a file or nothing. A new one is readable by its owner only.
 fn write(folder: &Path, change: &Change) -> io::Result<()> {
-    let (parent, name) = parent(folder, &change.key, change.after.is_some())?;
     let Some(after) = &change.after else {
-        return Ok(unlinkat(parent, name, AtFlags::empty())?);
+        return remove(folder, &change.key, AtFlags::empty());
     };
+    let (parent, name) = parent(folder, &change.key, true)?;
     let draft = format!(".quorate-{}", std::process::id());
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
     let mut file = File::from(openat(&parent, &draft, flags, Mode::RUSR | Mode::WUSR)?);
     let written = file.write_all(&after.value).and_then(|()| {
         if let Ok(old) = openat(&parent, name, READ, Mode::empty()) {
-            file.set_permissions(File::from(old).metadata()?.permissions())?;
+            let old = File::from(old).metadata()?;
+            // Only root may give a file away.
+            let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
+            file.set_permissions(old.permissions())?;
         }
         Ok(renameat(&parent, &draft, &parent, name)?)
     });
@@ -149,7 +171,18 @@ mod tests {
         let [folder, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), folder.path().join("a")).unwrap();
         apply(folder.path(), &[put("a/1", None)]).unwrap_err();
+        apply(&folder.path().join("a"), &[put("1", None)]).unwrap_err();
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_folder_goes_with_its_last_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut change = put("a/b/c", None);
+        apply(folder.path(), std::slice::from_ref(&change)).unwrap();
+        change.before = change.after.take();
+        apply(folder.path(), &[change]).unwrap();
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -302,6 +302,11 @@ fn read_password() -> Result<String, Failure> {
     let input = if std::io::stdin().is_terminal() {
         let unread = |why| Failure::usage(format!("the password cannot be read: {why}"));
         let typed = ask_unseen("Password: ").map_err(unread)?;
+        if typed.trim_end_matches('\n').is_empty() {
+            return Err(Failure::usage(
+                "no password was typed. Nothing was changed.",
+            ));
+        }
         if typed != ask_unseen("Again: ").map_err(unread)? {
             return Err(Failure::usage("the passwords differ. Nothing was changed."));
         }

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_millis(700);
 #[command(after_help = "\
 Examples:
   source <(quorate completion bash)
-  source <(quorate completion zsh)
+  source <(quorate completion zsh)      after compinit
   quorate completion fish | source
 
 Keys are completed from the cluster that the line names, one folder at a time.")]

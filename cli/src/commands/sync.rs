@@ -61,7 +61,7 @@ impl Place {
         let colon = bytes.iter().position(|byte| *byte == b':');
         let context = colon.and_then(|at| std::str::from_utf8(&bytes[..at]).ok());
         let Some(context) = context.filter(|name| name.is_empty() || is_name(name)) else {
-            return Ok(Self::Directory(text.into()));
+            return Ok(Self::Directory(directory::resolved(Path::new(text))));
         };
         let prefix = bytes[context.len() + 1..].to_vec();
         if !prefix.is_empty() && !prefix.ends_with(b"/") {
@@ -88,18 +88,15 @@ impl Place {
             }
             Self::Directory(path) => {
                 let mut files = BTreeMap::new();
-                let root = path.canonicalize();
-                let listed = root.and_then(|root| {
-                    list(
-                        path,
-                        b"",
-                        Some(&*root).filter(|_| !is_destination),
-                        &mut files,
-                    )
-                });
-                listed.map_err(|why| {
+                let links_within = (!is_destination).then_some(path.as_path());
+                list(path, b"", links_within, &mut files).map_err(|why| {
+                    let hint = if path.exists() {
+                        ""
+                    } else {
+                        " Keys are written :PREFIX."
+                    };
                     Failure::usage(format!(
-                        "directory {} cannot be used: {why}. Keys are written :PREFIX. Nothing was changed.",
+                        "directory {} cannot be used: {why}.{hint} Nothing was changed.",
                         path.display()
                     ))
                 })?;
