@@ -66,7 +66,9 @@ export class Reader {
   field = (label) => this.page.locator("dialog, body:not(:has(dialog))").getByLabel(label).first();
   fill = (label, text) => this.field(label).fill(text);
   row = (name) =>
-    this.page.getByRole("treeitem").filter({ has: this.page.getByText(name, { exact: true }) });
+    this.page
+      .getByRole("treeitem")
+      .filter({ has: this.page.getByText(name, { exact: true }).and(this.page.locator(".key")) });
   shows = (text) => this.role("group", "Value").getByText(text).waitFor();
   closed = () => this.page.locator("dialog").waitFor({ state: "detached" });
 
