@@ -13,7 +13,8 @@ const BASE_PORT: u16 = 24_790;
 const EXAMPLES: [[&str; 4]; 4] = [
     ["go", "go", "golang-go", "go run ."],
     ["python", "python3", "python3-venv",
-        "python3 -m venv $0 && $0/bin/pip install -qr requirements.txt && $0/bin/python main.py"],
+        "python3 -m venv --clear $0 && $0/bin/pip install -qr requirements.txt \
+         && $0/bin/python main.py"],
     ["java", "mvn", "maven default-jdk-headless", "mvn -B -q compile exec:java"],
     ["node", "npm", "npm", "npm ci --silent --ignore-scripts && node main.mjs"],
 ];
