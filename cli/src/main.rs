@@ -1,8 +1,8 @@
 //! The binary `quorate`: reads the command line, runs one verb, maps its end to an exit code.
 //!
 //! Called as `etcd` (a link or copy of that name) it is `quorate node`, and as `kubectl-quorate` a
-//! plugin of kubectl. The client verbs know only
-//! the wire; what runs a member, a manifest or a log is dispatched from here and from `launch`.
+//! plugin of kubectl. The client verbs know only the wire; what runs a member, a manifest or a log
+//! is dispatched from here and from `launch`.
 
 mod args;
 mod changes;
