@@ -25,8 +25,9 @@ const STAMP: Range<usize> = 1..9;
 /// Nested transactions deeper than this are refused; validation refuses them earlier. etcd has no
 /// such bound, but each level takes from `--max-txn-ops`: with its default this is what remains.
 pub const TXN_DEPTH_MAX: usize = DEPTH_MAX;
-/// Compares and operations of one command, nested ones included: bounds what a small command may
-/// expand to in memory.
+/// The most compares and operations in one command, including nested ones. It bounds the memory
+/// that a small command expands to. It decides the result of applying an entry, so every member
+/// and every version must use the same value.
 pub const TXN_ITEMS_MAX: usize = 1 << 16;
 
 /// Who waits for a command: never used twice within a cluster.
@@ -213,10 +214,10 @@ impl Command {
     /// Reads what [`Command::encode`] wrote; byte strings share the input.
     pub fn decode(input: &Bytes) -> Result<Self, DecodeError> {
         let mut from = Reader::sharing(input, TXN_ITEMS_MAX);
-        from.format("command format", FORMAT)?;
+        let (stamp_ms, request) = read_header(&mut from)?;
         Ok(Self {
-            stamp_ms: u64::from_le_bytes(from.read()?),
-            request: from.read()?,
+            stamp_ms,
+            request,
             op: from.read()?,
             caller: from.read()?,
             credentials: (!from.rest().is_empty())
@@ -224,6 +225,22 @@ impl Command {
                 .transpose()?,
         })
     }
+
+    /// Like [`Command::decode`], for the bytes of a log entry. Values are not copied.
+    pub fn decode_shared(input: &Arc<[u8]>) -> Result<Self, DecodeError> {
+        Self::decode(&Bytes::from_owner(Arc::clone(input)))
+    }
+
+    /// Reads only the request ID, which is readable even if the operation exceeds a limit.
+    pub(super) fn decode_request_id(input: &[u8]) -> Result<RequestId, DecodeError> {
+        read_header(&mut Reader::new(input, 0)).map(|(_, request)| request)
+    }
+}
+
+/// Reads the timestamp and the request ID.
+fn read_header(from: &mut Reader<'_>) -> Result<(u64, RequestId), DecodeError> {
+    from.format("command format", FORMAT)?;
+    Ok((u64::from_le_bytes(from.read()?), from.read()?))
 }
 
 fn size_hint(op: &Op) -> usize {

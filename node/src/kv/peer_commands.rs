@@ -7,7 +7,6 @@ use super::command::{Command, MemberOp, Op};
 use super::leases::LeaseOp;
 use super::quota::cost;
 use crate::codec::DecodeError;
-use bytes::Bytes;
 use std::sync::Arc;
 
 /// Why a command of another member is not proposed.
@@ -35,7 +34,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     if bytes > bytes_max {
         return Err(Inadmissible::TooLarge { bytes, bytes_max });
     }
-    let op = Command::decode(&Bytes::from_owner(Arc::clone(command)))?.op;
+    let op = Command::decode_shared(command)?.op;
     match &op {
         Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
         Op::Noop

@@ -26,12 +26,11 @@ use super::txn::{self, Check, Run};
 use super::types::{DeleteRange, LeaseId, Put, PutResult, Revision, Txn};
 use super::walk::View;
 use crate::caller::{Caller, Identity};
-use crate::codec::{Codec, encoded};
+use crate::codec::{Codec, DecodeError, encoded};
 use crate::env::Disk;
 use crate::storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
 };
-use bytes::Bytes;
 use quorate_raft::{EntryId, LogIndex, Membership, SnapshotMeta};
 use std::sync::Arc;
 
@@ -146,7 +145,11 @@ impl Store {
         entry: EntryId,
         command: &Arc<[u8]>,
     ) -> Result<(RequestId, Applied), Fatal> {
-        let command = decode(entry, command)?;
+        let command = match Command::decode_shared(command) {
+            Ok(command) => command,
+            Err(DecodeError::TooMany { .. }) => return self.reject_oversized(entry, command),
+            Err(reason) => return Err(unreadable(entry, reason)),
+        };
         self.advance(entry);
         let request = command.request;
         let answer = self.answers(&command);
@@ -165,6 +168,25 @@ impl Store {
         ))
     }
 
+    /// Rejects a committed command that has too many items. Members check this limit before they
+    /// propose, but the log of an older member can hold such a command. No member has ever
+    /// executed one, so rejecting it gives the same state everywhere.
+    fn reject_oversized(
+        &mut self,
+        entry: EntryId,
+        command: &[u8],
+    ) -> Result<(RequestId, Applied), Fatal> {
+        let request =
+            Command::decode_request_id(command).map_err(|reason| unreadable(entry, reason))?;
+        self.advance(entry);
+        let applied = Applied {
+            kind: OpKind::Txn,
+            revision: Revision(self.revision()),
+            result: Err(Error::TooManyOps),
+        };
+        Ok((request, applied))
+    }
+
     /// Executes the context of a Raft membership entry (may be empty) and mirrors the membership
     /// that it brings. Never refuses: see [`Members::apply_raft`].
     pub fn apply_membership(
@@ -175,7 +197,7 @@ impl Store {
     ) -> Result<Option<(RequestId, Applied)>, Fatal> {
         let command = match context.as_ref() {
             [] => None,
-            _ => Some(decode(entry, context)?),
+            _ => Some(Command::decode_shared(context).map_err(|reason| unreadable(entry, reason))?),
         };
         self.advance(entry);
         self.membership_index = entry.index;
@@ -478,14 +500,11 @@ impl Store {
     }
 }
 
-fn decode(entry: EntryId, command: &Arc<[u8]>) -> Result<Command, Fatal> {
-    // Shares the entry's bytes: values are not copied on their way into the revision log.
-    Command::decode(&Bytes::from_owner(Arc::clone(command))).map_err(|reason| {
-        Fatal::UnreadableCommand {
-            index: entry.index.0,
-            reason,
-        }
-    })
+fn unreadable(entry: EntryId, reason: DecodeError) -> Fatal {
+    Fatal::UnreadableCommand {
+        index: entry.index.0,
+        reason,
+    }
 }
 
 enum Stop {

@@ -59,9 +59,21 @@ impl Handle {
                 bytes_max: self.shared.request_bytes_max,
             });
         }
+        // Every member must decode what is committed. Only the limits on the number and the depth
+        // of items can reject a command that this version encoded.
+        Command::decode_shared(&command).map_err(|_| RequestError::TooManyOps)?;
+        self.submit(request.counter, command).await
+    }
+
+    /// Proposes an encoded command without checking it.
+    pub(super) async fn submit(
+        &self,
+        counter: u64,
+        command: Arc<[u8]>,
+    ) -> Result<kv::Applied, RequestError> {
         let (reply, answer) = Reply::channel();
         let input = Input::Propose {
-            counter: request.counter,
+            counter,
             command,
             reply,
         };

@@ -32,6 +32,9 @@ pub enum RequestError {
     NoSpace,
     #[error("request is too large: {bytes} bytes, the limit is {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
+    /// The request has more items than a member decodes. Nothing was proposed.
+    #[error("too many operations in txn request")]
+    TooManyOps,
     #[error("server stopped")]
     Stopped,
     #[error("this node has not joined a cluster: send Bootstrap or Join to its admin service")]
@@ -79,6 +82,7 @@ impl RequestError {
             | Self::TooManyRequests
             | Self::NoSpace
             | Self::TooLarge { .. }
+            | Self::TooManyOps
             | Self::Unjoined
             | Self::Repairing
             | Self::Doubted

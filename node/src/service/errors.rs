@@ -250,6 +250,7 @@ impl From<RequestError> for Status {
             RequestError::TooManyRequests => TOO_MANY_REQUESTS,
             RequestError::NoSpace => NO_SPACE,
             RequestError::TooLarge { .. } => REQUEST_TOO_LARGE,
+            RequestError::TooManyOps => TOO_MANY_OPS,
             RequestError::Stopped => STOPPED,
             RequestError::Unjoined
             | RequestError::Removed

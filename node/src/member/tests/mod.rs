@@ -6,6 +6,7 @@ mod cluster;
 mod full;
 mod gate;
 mod heal;
+mod oversized;
 mod recover;
 mod repair;
 pub(crate) mod solo;
