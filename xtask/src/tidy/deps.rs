@@ -23,6 +23,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("quorate-tools", &[]),
     ("kube-bench", &["quorate-tools"]),
     ("xtask", &["quorate-tools"]),
+    ("workspace-hack", &[]),
 ];
 
 /// Folder or file, words that must not be in it, and the way out.
