@@ -3,9 +3,18 @@
 use std::path::Path;
 use std::{env, fs, io};
 
+/// The sources that have marks.
+const FOLDERS: [&str; 5] = [
+    "../raft/src",
+    "../node/storage/src",
+    "../node/kv/src",
+    "../node/member/src",
+    "src",
+];
+
 fn main() -> io::Result<()> {
     let mut names = Vec::new();
-    for folder in ["../raft/src", "../node/src", "src"] {
+    for folder in FOLDERS {
         println!("cargo::rerun-if-changed={folder}");
         collect(Path::new(folder), &mut names)?;
     }

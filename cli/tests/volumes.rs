@@ -1,12 +1,10 @@
 //! One volume and two programs: the operator says how much history a member may have on it, and the
 //! member how much it needs beside that.
 
-use quorate_node::internals::storage::revision_log::Options;
-use quorate_node::internals::storage::space::{
-    catchup_bytes_max, reserve_bytes, segment_bytes_max,
-};
-use quorate_node::internals::storage::wal::SEGMENT_BYTES;
 use quorate_operator::history_bytes;
+use quorate_storage::revision_log::Options;
+use quorate_storage::space::{catchup_bytes_max, reserve_bytes, segment_bytes_max};
+use quorate_storage::wal::SEGMENT_BYTES;
 
 /// What a file system takes of a volume for itself: the eighth part at most.
 const FILE_SYSTEM: u64 = 8;

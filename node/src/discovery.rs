@@ -4,9 +4,9 @@
 //! list.
 
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
-use crate::env::{Disk, Network};
-use crate::member::WAL_DIR;
-use crate::peer::url::authority;
+use quorate_base::env::{Disk, Network};
+use quorate_member::WAL_DIR;
+use quorate_member::peer::url::authority;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, TYPE};
 use std::error::Error;
@@ -149,8 +149,8 @@ fn read_message(from: &mut impl Read) -> std::io::Result<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::config::Discovery;
-    use crate::env::real::RealNetwork;
-    use crate::env::threads::spawn;
+    use quorate_base::env::real::RealNetwork;
+    use quorate_base::env::threads::spawn;
     use simple_dns::ResourceRecord;
     use simple_dns::rdata::SRV;
 

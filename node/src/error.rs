@@ -2,10 +2,10 @@
 //!
 //! Must not know: what the pieces do, only what they report.
 
-use crate::member::LifeError;
 use crate::server::ServeError;
 use crate::settings::SettingsError;
-use crate::tls::TlsError;
+use quorate_member::LifeError;
+use quorate_member::tls::TlsError;
 use std::io;
 use std::net::SocketAddr;
 

@@ -4,9 +4,9 @@
 //! Must not know: users, passwords, the clock.
 
 use crate::config::JwtSettings;
-use crate::kv::auth::Credentials;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use quorate_kv::auth::Credentials;
 use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{self as sig, KeyPair, UnparsedPublicKey, VerificationAlgorithm};

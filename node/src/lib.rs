@@ -5,90 +5,61 @@
 //! start a [`Node`], wait for a signal, stop in good order. [`flags`] and [`config`] say what a
 //! node can be told, and [`snapshot`] makes a data directory of a backup.
 //!
-//! Reading order: `env`, `storage`, `kv`, `member`, `tls`, `transport`, `service`, `server`,
-//! `auto_compaction`.
-// With the feature, `internals` opens what needs no documentation; without it, nobody uses all of
-// what is there.
-#![cfg_attr(feature = "sim", allow(missing_docs))]
-#![cfg_attr(not(feature = "sim"), allow(dead_code, unused_imports))]
+//! The layers below the server are separate crates. From the bottom up, they are `quorate-base`,
+//! `quorate-storage`, `quorate-kv` and `quorate-member`.
+#![allow(missing_docs)]
 
-mod auto_compaction;
-mod caller;
-mod codec;
-pub mod config;
 mod discovery;
 pub mod embed;
-mod env;
 mod error;
-mod file_stamp;
 pub mod flags;
 mod jwt;
-mod kv;
 pub mod logging;
-mod member;
-mod metrics;
-mod peer;
 mod server;
 mod service;
 mod settings;
 pub mod snapshot;
-mod storage;
-mod tls;
-mod transport;
 
 pub use config::NodeConfig;
 pub use error::RunError;
+pub use quorate_member::config;
 
-use auto_compaction::AutoCompactor;
 use config::Tokens;
-use env::real::{RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit};
-use env::{Clock, Environment, Listener, Network};
 use jwt::Jwt;
-use kv::Caller;
-use member::Running;
-use metrics::Metrics;
+use quorate_base::env::real::{
+    RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit,
+};
+use quorate_base::env::{Clock, Environment, Listener, Network};
+use quorate_kv::Caller;
+use quorate_member::auto_compaction::{self, AutoCompactor};
+use quorate_member::metrics::Metrics;
+use quorate_member::tls;
+use quorate_member::transport::{Dialer, PeerPort};
+use quorate_member::{Running, WAL_DIR};
+use quorate_storage::inspect::Report;
 use service::{Client, Service};
 use settings::Settings;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use storage::inspect::Report;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use transport::{Dialer, PeerPort};
 
 /// What a program that embeds a node can ask it, with [`Node::client`].
 pub mod client {
-    pub use crate::kv::{Caller, Identity, Interval, KeyChange, Put, RangeRequest, Revision};
-    pub use crate::member::Bootstrap;
     pub use crate::service::{Client, Terms};
+    pub use quorate_kv::{Caller, Identity, Interval, KeyChange, Put, RangeRequest, Revision};
+    pub use quorate_member::Bootstrap;
 }
 
-/// What the simulator and tests see of the inside; it may change at any time.
+/// The parts of the server that the simulator assembles into a node. They may change at any time.
 #[cfg(feature = "sim")]
-pub mod internals {
-    pub use crate::member::{Directory, Handle, LifeError, Phase, Running};
-    pub use crate::metrics::Metrics;
+pub mod sim {
     pub use crate::server::admin_server;
+    pub use crate::service::{
+        Call, Check, Code, Config, News, Probe, Service, Status, Watch, WatchResponse, errors,
+    };
     pub use crate::settings::Settings;
-    pub mod env {
-        pub use crate::env::*;
-    }
-    pub mod kv {
-        pub use crate::kv::*;
-    }
-    pub mod peer {
-        pub use crate::peer::*;
-    }
-    pub mod service {
-        pub use crate::service::*;
-    }
-    pub mod storage {
-        pub use crate::storage::*;
-    }
-    pub mod transport {
-        pub use crate::transport::*;
-    }
 }
 
 /// A node that runs in this process.
@@ -240,7 +211,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
         service.ready().await;
         // Test harnesses and installers of etcd wait for these very words.
         tracing::info!("ready to serve client requests");
-        if let Err(error) = env::real::notify_supervisor() {
+        if let Err(error) = quorate_base::env::real::notify_supervisor() {
             tracing::warn!(%error, "systemd cannot be told that this member is ready");
         }
         std::future::pending().await
@@ -263,7 +234,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 /// # Errors
 /// The directory cannot be read, or a member runs in it. Damage is no error.
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
-    storage::inspect::inspect(&RealDisk::new(data_dir), member::WAL_DIR)
+    quorate_storage::inspect::inspect(&RealDisk::new(data_dir), WAL_DIR)
 }
 
 fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
@@ -306,9 +277,7 @@ fn data_disk(config: &NodeConfig) -> Result<RealDisk, RunError> {
     let disk = RealDisk::new(&config.data_dir);
     disk.close_if_empty();
     match &config.wal_dir {
-        Some(dir) => disk
-            .with_outlier(member::WAL_DIR, dir)
-            .map_err(RunError::WalDir),
+        Some(dir) => disk.with_outlier(WAL_DIR, dir).map_err(RunError::WalDir),
         None => Ok(disk),
     }
 }

@@ -6,14 +6,14 @@
 //! Must not know: who writes the file, what a quota or a level is good for.
 
 use crate::config::{AutoCompaction, Console, HotSettings};
-use crate::env::locks::Mutex;
-use crate::file_stamp::FileStamp;
 use crate::flags::hot_over;
 use crate::logging;
-use crate::metrics::ServerMetrics;
 use arc_swap::ArcSwap;
 use prometheus::IntCounter;
 use quorate_api::settings::{BYTES_MAX, digest, read};
+use quorate_base::env::locks::Mutex;
+use quorate_base::file_stamp::FileStamp;
+use quorate_member::metrics::ServerMetrics;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -254,7 +254,7 @@ fn bounded(path: &Path) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Metrics;
+    use quorate_member::metrics::Metrics;
 
     struct Bench {
         dir: tempfile::TempDir,

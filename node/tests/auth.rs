@@ -1,10 +1,10 @@
 //! What auth refuses. `cargo xtask differential` compares what it allows with etcd.
 
 use crate::lone::Lone;
+use quorate_kv::auth::AuthOp;
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Identity, Put, Terms};
 use quorate_node::config::{JwtSettings, Tokens};
-use quorate_node::internals::kv::auth::AuthOp;
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "canary-4711";

@@ -2,10 +2,10 @@
 //! embeds it.
 
 use crate::lone;
+use quorate_base::env::Clock;
+use quorate_base::env::real::SystemClock;
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Identity, KeyChange, Put, Terms};
-use quorate_node::internals::env::Clock;
-use quorate_node::internals::env::real::SystemClock;
 use tempfile::TempDir;
 
 /// What the history says of a put by alice.

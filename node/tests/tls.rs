@@ -1,15 +1,12 @@
 //! Three whole members with TLS on every port, in this process: they form a cluster, refuse
 //! strangers, and change every certificate and the authority itself under a writer.
 
-#[path = "../src/tls/pki.rs"]
-mod pki;
-
-use pki::{LOCAL, TestCa, put, put_leaf};
 use quorate_api::admin::v1::{IdentityRequest, PortCertificate};
 use quorate_api::client::{self as api, Client, Options};
 use quorate_api::etcdserverpb::{PutRequest, RangeRequest};
 use quorate_api::tls::client::Pem;
 use quorate_api::tls::{ClientTls, Material};
+use quorate_member::testing::pki::{LOCAL, TestCa, put, put_leaf};
 use quorate_node::config::{Allowed, InitialMember, InitialState, PortTls, Start, TlsSettings};
 use quorate_node::{Node, NodeConfig};
 use std::net::{SocketAddr, TcpListener};

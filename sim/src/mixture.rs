@@ -5,7 +5,7 @@
 use crate::trace::Trace;
 use crate::verdict::Total;
 use crate::violation::Violation;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use std::fmt;
 
 /// The mixture of one seed, and how its history is run.

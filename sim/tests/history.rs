@@ -1,11 +1,11 @@
 //! The history of the state machine on a disk that fails at any operation: what was durable stays.
 
-use quorate_node::internals::env::sim::{Fault, SimDisk};
-use quorate_node::internals::kv::{
+use quorate_base::env::sim::{Fault, SimDisk};
+use quorate_kv::{
     ClusterInfo, Command, Compact, Member, MemberOp, Op, Pruned, Put, RequestId, Revision, Store,
 };
-use quorate_node::internals::storage::revision_log::{Error, Flushed, Options};
 use quorate_raft::{EntryId, LogIndex, Term};
+use quorate_storage::revision_log::{Error, Flushed, Options};
 use std::sync::Arc;
 
 /// A state machine on a disk, driven by hand.

@@ -4,13 +4,13 @@
 //! Whatever rots, nothing acknowledged is lost: the damaged member helps nobody into office until
 //! it has got back what it held, and the end of the repair survives a power loss.
 
-use quorate_node::internals::env::sim::{SimDisk, Tape};
-use quorate_node::internals::env::{Disk, OpenMode, Rng};
-use quorate_node::internals::storage::{Recovered, Verdict, Wal, WalOptions};
+use quorate_base::env::sim::{SimDisk, Tape};
+use quorate_base::env::{Disk, OpenMode, Rng};
 use quorate_raft::{
     Config, Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Membership, Node, Output,
     Payload, Persist, PersistId, Repair, Restored, RoleKind, Term,
 };
+use quorate_storage::{Recovered, Verdict, Wal, WalOptions};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
 //! Power is lost at every single operation, also during recovery: nothing durable is ever missing.
 
 use crate::wal_model::{Model, command, open, rng, work};
-use quorate_node::internals::env::sim::SimDisk;
-use quorate_node::internals::storage::{Error, Verdict, Wal};
+use quorate_base::env::sim::SimDisk;
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, MemberId, Membership, Payload, Persist, PersistId, Term,
 };
+use quorate_storage::{Error, Verdict, Wal};
 
 const STEPS: usize = 40;
 /// Crash images drawn at each point.

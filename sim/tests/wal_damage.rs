@@ -2,10 +2,10 @@
 //! was never written ever comes back.
 
 use crate::wal_model::{DIR, Model, Moment, command, open, rng, work};
-use quorate_node::internals::env::sim::{Fault, SECTOR_BYTES, SimDisk};
-use quorate_node::internals::env::{Disk, Rng};
-use quorate_node::internals::storage::{Error, Recovered, Verdict};
+use quorate_base::env::sim::{Fault, SECTOR_BYTES, SimDisk};
+use quorate_base::env::{Disk, Rng};
 use quorate_raft::{Entry, HardState, LogIndex, MemberId, Persist, PersistId, Term};
+use quorate_storage::{Error, Recovered, Verdict};
 
 fn persist(term: u64, range: std::ops::RangeInclusive<u64>) -> Persist {
     let entries = range
@@ -79,7 +79,7 @@ fn check_damaged(disk: &SimDisk, entries: &[Entry], context: &str) {
 fn settle(disk: &SimDisk) {
     for name in disk.list(DIR).unwrap() {
         let path = format!("{DIR}/{name}");
-        disk.open(&path, quorate_node::internals::env::OpenMode::Existing)
+        disk.open(&path, quorate_base::env::OpenMode::Existing)
             .unwrap()
             .sync()
             .unwrap();
@@ -160,7 +160,7 @@ fn f10_f11_damage_in_a_long_log_is_noticed_and_never_served() {
     }
 }
 
-fn damage_one_sector(disk: &SimDisk, draw: &mut quorate_node::internals::env::sim::Tape) {
+fn damage_one_sector(disk: &SimDisk, draw: &mut quorate_base::env::sim::Tape) {
     let names = disk.list(DIR).unwrap();
     let path = format!("{DIR}/{}", names[draw.below(names.len() as u64) as usize]);
     let length = disk.durable(&path).unwrap().len() as u64;

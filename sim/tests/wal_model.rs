@@ -1,12 +1,12 @@
 //! A log as a list of entries, next to the real one: what a recovery may answer, and what not.
 
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::{SimDisk, Tape};
-use quorate_node::internals::storage::{Error, Recovered, Wal, WalOptions};
+use quorate_base::env::Rng;
+use quorate_base::env::sim::{SimDisk, Tape};
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, MemberId, Membership, Payload, Persist, PersistId,
     SnapshotMeta, Term,
 };
+use quorate_storage::{Error, Recovered, Wal, WalOptions};
 use std::sync::Arc;
 
 pub const LOG_ID: [u8; 16] = *b"the same old log";

@@ -4,8 +4,9 @@
 use super::member::Member;
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
 use crate::process::harness::wait_for;
-use quorate_node::internals::peer::{HelloRefusal, OwnLife};
-use quorate_node::internals::transport::{FRAME_BYTES_MAX, Hello, HelloReply, Purpose};
+use quorate_base::incarnation::OwnLife;
+use quorate_member::peer::HelloRefusal;
+use quorate_member::transport::{FRAME_BYTES_MAX, Hello, HelloReply, Purpose};
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;

@@ -5,8 +5,9 @@ use crate::process::harness::{json, wait_for};
 use quorate_api::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, cluster_client::ClusterClient,
 };
-use quorate_node::internals::peer::{HelloRefusal, OwnLife, PeerLife};
-use quorate_node::internals::transport::{FrameReader, Hello, HelloReply, Purpose, put_frame};
+use quorate_base::incarnation::{OwnLife, PeerLife};
+use quorate_member::peer::HelloRefusal;
+use quorate_member::transport::{FrameReader, Hello, HelloReply, Purpose, put_frame};
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -3,8 +3,9 @@
 
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
 use crate::process::harness::{Cluster, http, json, wait_for};
-use quorate_node::internals::peer::{HelloRefusal, OwnLife};
-use quorate_node::internals::transport::{Hello, Purpose};
+use quorate_base::incarnation::OwnLife;
+use quorate_member::peer::HelloRefusal;
+use quorate_member::transport::{Hello, Purpose};
 use std::io::Write as _;
 
 /// Everybody takes part, takes writes and answers reads.

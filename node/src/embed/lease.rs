@@ -1,8 +1,8 @@
 //! A lease that keeps itself alive, and a lock on top of one.
 
-use crate::kv::{Compare, CompareResult, CompareTarget, Interval, LeaseId, Put, Revision};
 use crate::service::{Claim, Client, Status, Terms};
 use bytes::Bytes;
+use quorate_kv::{Compare, CompareResult, CompareTarget, Interval, LeaseId, Put, Revision};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;

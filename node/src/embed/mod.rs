@@ -23,19 +23,19 @@
 mod lease;
 mod watcher;
 
-pub use crate::kv::{
+pub use crate::service::{Code, Status};
+pub use lease::{Lease, Lock};
+pub use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Event, Interval, KeyValue, LeaseId, Put,
     Revision, Txn, TxnOp, TxnOpResult, TxnResult,
 };
-pub use crate::service::{Code, Status};
-pub use lease::{Lease, Lock};
 pub use watcher::{Update, Watcher};
 
 use crate::config::{AutoCompaction, InitialMember, InitialState, NodeConfig, Start};
-use crate::kv::{Caller, Compact, RangeRequest};
 use crate::service::{Call, Client, Terms};
 use crate::{Node, RunError};
 use bytes::Bytes;
+use quorate_kv::{Caller, Compact, RangeRequest};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

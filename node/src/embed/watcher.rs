@@ -1,7 +1,7 @@
 //! A watch that begins with what is there, and begins again when it has fallen too far behind.
 
-use crate::kv::{Event, Interval, KeyValue, RangeRequest, Revision};
 use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse, WatchStream};
+use quorate_kv::{Event, Interval, KeyValue, RangeRequest, Revision};
 use std::collections::VecDeque;
 
 /// What a [`Watcher`] says. Whoever applies each to a map has a copy of the keys.

@@ -2,7 +2,7 @@
 
 use super::{CalledAs, LogOutput, Request, parse};
 use crate::config::{AutoCompaction, InitialState, NodeConfig, Start};
-use crate::tls::{Allowed, Callers, Own, Version};
+use quorate_member::tls::{Allowed, Callers, Own, Version};
 use std::collections::BTreeMap;
 
 fn request(line: &str, env: &[(&str, &str)]) -> Result<Request, super::UsageError> {

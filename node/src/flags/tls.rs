@@ -8,7 +8,9 @@
 use super::error::UsageError;
 use super::read::Raw;
 use super::urls;
-use crate::tls::{Allowed, Callers, CipherSuite, Own, PortTls, Settings, Version, cipher_suite};
+use quorate_member::tls::{
+    Allowed, Callers, CipherSuite, Own, PortTls, Settings, Version, cipher_suite,
+};
 use std::path::PathBuf;
 
 /// Every flag of TLS: none of them goes with the short form.

@@ -1,11 +1,11 @@
 //! A log file that is set aside when it is full, under a name with the time in it.
 
-use crate::env::Clock;
-use crate::env::real::SystemClock;
-use crate::env::threads::{Thread, spawn};
 use crate::flags::Rotation;
 use flate2::write::GzEncoder;
 use quorate_api::moment;
+use quorate_base::env::Clock;
+use quorate_base::env::real::SystemClock;
+use quorate_base::env::threads::{Thread, spawn};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

@@ -2,16 +2,16 @@
 //!
 //! Must not know: sockets, what a change of the membership takes.
 
-use crate::kv::Interval;
-use crate::kv::auth::{Declared, DeclaredUser, Permission, ROOT};
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
     RequestError, Service, Shortage, Standing, Status, Terms,
 };
-use crate::tls::{Port, Ports};
 use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
 use quorate_api::admin::v1::change_response::Outcome;
+use quorate_kv::Interval;
+use quorate_kv::auth::{Declared, DeclaredUser, Permission, ROOT};
+use quorate_member::tls::{Port, Ports};
 use std::sync::Arc;
 use tonic::{Code, Request, Response};
 use uuid::Uuid;

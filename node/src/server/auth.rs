@@ -5,14 +5,14 @@
 use super::convert;
 use super::methods::AuthRpc;
 use super::protobuf::{decode, encode};
-use crate::kv::Interval;
-use crate::kv::auth::{AuthOp, Permission};
 use crate::service::{Call, Code, Password, Service, Status, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use quorate_api::authpb::{self, permission::Type};
 use quorate_api::etcdserverpb as pb;
+use quorate_kv::Interval;
+use quorate_kv::auth::{AuthOp, Permission};
 
 pub(super) async fn answer(
     service: &Service,

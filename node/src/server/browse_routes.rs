@@ -5,11 +5,11 @@
 use super::percent;
 use super::query::{get, malformed, number, query, unknown_parameter};
 use super::reply::{self, Problem, textual};
-use crate::kv::{Browse, CHANGES_MAX, CHILDREN_MAX, Child, KeyChange, Revision};
 use crate::service::Call;
 use bytes::Bytes;
 use http::{Response, StatusCode, request};
 use quorate_api::moment::{self, Moment};
+use quorate_kv::{Browse, CHANGES_MAX, CHILDREN_MAX, Child, KeyChange, Revision};
 use serde::Serialize;
 use serde_json::{Value, json};
 

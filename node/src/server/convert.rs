@@ -2,7 +2,6 @@
 //!
 //! Byte strings move; nothing is copied. Must not know: sockets, what is done with the values.
 
-use crate::kv;
 use crate::service::{Member, MemberStatus, Role, Standing};
 use kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, KeyChange,
@@ -15,6 +14,7 @@ use quorate_api::etcdserverpb::{request_op, response_op};
 use quorate_api::history::v1 as history;
 use quorate_api::limits::{ETCD_STORAGE_VERSION, ETCD_VERSION};
 use quorate_api::mvccpb;
+use quorate_kv as kv;
 
 pub(super) fn header(member: &MemberStatus, revision: Revision) -> pb::ResponseHeader {
     pb::ResponseHeader {

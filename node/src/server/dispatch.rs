@@ -6,7 +6,6 @@ use super::context::Context;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::{auth, convert, health, inspect, txn_wire};
-use crate::kv::{Alarm, AlarmKind, Compact, LeaseId, Revision};
 use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
 use quorate_api::etcdserverpb as pb;
@@ -15,6 +14,7 @@ use quorate_api::history::v1 as history;
 use quorate_api::limits::ETCD_CLUSTER_VERSION;
 use quorate_api::moment::Moment;
 use quorate_api::{v3electionpb, v3lockpb};
+use quorate_kv::{Alarm, AlarmKind, Compact, LeaseId, Revision};
 
 pub(super) async fn answer(
     context: &Context,

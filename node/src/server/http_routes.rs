@@ -11,15 +11,15 @@ use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong
 use super::receive::{Pieces, Unreceived};
 use super::reply::{self, KeyValueJson, Payload, Problem, textual};
 use super::{console, gateway, info, openapi, probes, sse};
-use crate::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
-    Revision, Txn, TxnOp, TxnOpResult,
-};
 use crate::service::{Call, Code, Probe, Status, Terms, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use quorate_kv::{
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
+    Revision, Txn, TxnOp, TxnOpResult,
+};
 use serde::{Deserialize, Serialize};
 
 /// Keys in one list, unless `limit` asks for fewer or more.

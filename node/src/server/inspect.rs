@@ -6,11 +6,11 @@ use super::context::Context;
 use super::info;
 use super::methods::InspectRpc;
 use super::protobuf::{decode, encode};
-use crate::kv::{Browse, Child, Interval, KeyValue, LeaseId, Page, RangeRequest, Revision};
 use crate::service::{Call, Code, ListedClaim, ListedLease, Rights, SlowRequest, Status};
 use bytes::Bytes;
 use quorate_api::document::Document;
 use quorate_api::inspect::v1 as pb;
+use quorate_kv::{Browse, Child, Interval, KeyValue, LeaseId, Page, RangeRequest, Revision};
 
 pub(super) async fn answer(
     context: &Context,

@@ -2,9 +2,9 @@
 //!
 //! Must not know: frames, what a call does.
 
-use crate::metrics::{MethodMetrics, ServerMetrics};
 use crate::service::{Code, Status};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
+use quorate_member::metrics::{MethodMetrics, ServerMetrics};
 use std::sync::LazyLock;
 
 pub(super) static DESCRIPTORS: LazyLock<DescriptorPool> =

@@ -57,12 +57,12 @@ mod watch_wire;
 mod websocket;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
-use crate::tls::{self, Port};
 pub use admin::admin_server;
 use connection::{Connection, Open, Surface};
 pub use context::{Config, Context};
 pub use listeners::ServeError;
 use listeners::{ClientPort, Listeners};
+use quorate_member::tls::{self, Port};
 use seats::{Seat, Seats};
 use secure::Accepted;
 use socket::ClientSocket;

@@ -2,7 +2,6 @@
 //!
 //! Must not know: routes.
 
-use crate::kv::KeyValue;
 use crate::service::{Code, Status, errors};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use futures_util::task::AtomicWaker;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use quorate_kv::KeyValue;
 use serde::Serialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,7 +95,7 @@ impl Problem {
 
     pub(super) fn into_response(self) -> Response<Bytes> {
         let body = ProblemJson {
-            code: crate::metrics::CODES[self.code as usize],
+            code: quorate_member::metrics::CODES[self.code as usize],
             message: &self.message,
             remedy: &self.remedy,
         };

@@ -6,10 +6,10 @@
 //! of handshakes. Must not know: what is served on the connection.
 
 use super::socket::Socket;
-use crate::kv::{Caller, Identity};
-use crate::tls::{Port, Side};
 use quorate_api::tls::reason::explain_io;
 use quorate_api::tls::{Certificate, HandshakeFailure, Reason};
+use quorate_kv::{Caller, Identity};
+use quorate_member::tls::{Port, Side};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -5,7 +5,6 @@
 
 use super::methods::Rpc;
 use crate::config::Tracing;
-use crate::env::locks::Mutex;
 use crate::service::Code;
 use bytes::Bytes;
 use http::HeaderMap;
@@ -14,6 +13,7 @@ use prost::Message;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::otlp::any_value::Value;
 use quorate_api::otlp::{self, KeyValue, Span};
+use quorate_base::env::locks::Mutex;
 use std::error::Error;
 use std::time::Duration;
 use tokio::time::Instant;

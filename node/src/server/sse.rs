@@ -6,11 +6,11 @@
 use super::percent;
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::reply::{self, KeyValueJson, Payload, Problem, unless};
-use crate::kv::{Interval, Revision};
 use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
+use quorate_kv::{Interval, Revision};
 use serde_json::json;
 use std::future::ready;
 
@@ -35,7 +35,7 @@ pub(super) async fn watch(
         .try_flatten()
         .and_then(move |response| ready(show(&response, start).map(Bytes::from)));
     let payload = Payload::until_error(unless(messages.boxed(), leader_lost), |status| {
-        let code = crate::metrics::CODES[status.code as usize];
+        let code = quorate_member::metrics::CODES[status.code as usize];
         format!(
             "event: error\ndata: {}\n\n",
             json!({"code": code, "message": status.message})

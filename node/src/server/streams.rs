@@ -8,13 +8,13 @@ use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::reply::{unless, when_woken};
 use super::{convert, health, watch_wire};
-use crate::kv::{LeaseId, Revision};
 use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
 use bytes::Bytes;
 use futures_util::future::{self, FutureExt};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use quorate_api::limits::ETCD_STORAGE_VERSION;
 use quorate_api::{etcdserverpb as pb, v3electionpb};
+use quorate_kv::{LeaseId, Revision};
 use std::sync::Arc;
 use std::time::Duration;
 

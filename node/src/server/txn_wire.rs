@@ -6,13 +6,13 @@
 //! Must not know: what a transaction does.
 
 use super::protobuf::undecodable;
-use crate::kv::command::TXN_DEPTH_MAX;
 use crate::service::Status;
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, merge_loop, skip_field};
 use prost::{DecodeError, Message};
 use quorate_api::etcdserverpb::request_op::Request;
 use quorate_api::etcdserverpb::{RequestOp, TxnRequest};
+use quorate_kv::command::TXN_DEPTH_MAX;
 
 /// Numbers of the fields that lead from a transaction to those within it.
 const SUCCESS: u32 = 2;
@@ -71,9 +71,9 @@ fn merge_op_field(op: &mut RequestOp, from: &mut Bytes, depth: usize) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::validate;
     use crate::server::convert;
     use quorate_api::etcdserverpb::{PutRequest, RangeRequest};
+    use quorate_kv::validate;
 
     fn nested(depth: usize) -> TxnRequest {
         (1..depth).fold(TxnRequest::default(), |inner, _| TxnRequest {

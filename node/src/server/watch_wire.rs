@@ -3,7 +3,6 @@
 
 use super::convert;
 use super::protobuf::put_header;
-use crate::kv::{Interval, Revision};
 use crate::service::{MemberStatus, News, SharedEvent, Status, Watch, WatchResponse, WatchStream};
 use bytes::Bytes;
 use prost::Message;
@@ -11,6 +10,7 @@ use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::watch_create_request::FilterType;
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
 use quorate_api::mvccpb;
+use quorate_kv::{Interval, Revision};
 
 /// Roughly the size of a response without its events.
 const HEAD_BYTES: usize = 48;

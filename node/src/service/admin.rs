@@ -5,8 +5,8 @@
 //! itself.
 
 use super::call::{Call, Service};
-use crate::member::{AdminError, Bootstrap, Join, MembershipView, Phase, Recover, RequestError};
-use crate::peer::MemberChange;
+use quorate_member::peer::MemberChange;
+use quorate_member::{AdminError, Bootstrap, Join, MembershipView, Phase, Recover, RequestError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {

@@ -5,10 +5,10 @@ use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Asked;
-use crate::env::threads::offload;
-use crate::kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
-use crate::kv::{Identity, Interval, Op, Response, Revision};
 use bytes::Bytes;
+use quorate_base::env::threads::offload;
+use quorate_kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
+use quorate_kv::{Identity, Interval, Op, Response, Revision};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 

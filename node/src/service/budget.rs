@@ -6,8 +6,8 @@
 //! the cost of everybody else.
 //! Must not know: what the bytes are.
 
-use crate::env::{Clock, within};
 use bytes::Bytes;
+use quorate_base::env::{Clock, within};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -172,7 +172,7 @@ impl AsRef<[u8]> for Counted {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::real::SystemClock;
+    use quorate_base::env::real::SystemClock;
 
     fn budget(bytes_max: usize) -> Arc<Budget> {
         Budget::new(bytes_max, Arc::new(SystemClock::new()))

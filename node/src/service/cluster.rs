@@ -3,8 +3,8 @@
 use super::call::Call;
 use super::errors::Status;
 use super::permissions::Asked;
-use crate::member::{AdminError, MemberStatus, MembershipView};
-use crate::peer::MemberChange;
+use quorate_member::peer::MemberChange;
+use quorate_member::{AdminError, MemberStatus, MembershipView};
 use std::sync::Arc;
 
 impl Call<'_> {

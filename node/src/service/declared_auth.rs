@@ -3,8 +3,8 @@
 
 use super::call::Call;
 use super::errors::{Code, Status};
-use crate::kv::Op;
-use crate::kv::auth::Declared;
+use quorate_kv::Op;
+use quorate_kv::auth::Declared;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::sync::Arc;

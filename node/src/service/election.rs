@@ -7,12 +7,12 @@ use super::call::Call;
 use super::errors::{Code, Status};
 use super::watch::WatchStream;
 use super::watchers::types::{News, Watch};
-use crate::kv::{
+use bytes::Bytes;
+use futures_util::FutureExt;
+use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue, LeaseId, Put,
     RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnOpResult,
 };
-use bytes::Bytes;
-use futures_util::FutureExt;
 
 /// Of the lease of somebody who brings none. Nobody keeps it alive.
 const DEFAULT_TTL: i64 = 60;

@@ -4,9 +4,9 @@
 //! contract. The golden test at the end holds the whole table.
 //! Must not know: how an answer travels.
 
-use crate::kv;
-use crate::kv::auth::AuthError;
-use crate::member::{AdminError, RequestError};
+use quorate_kv as kv;
+use quorate_kv::auth::AuthError;
+use quorate_member::{AdminError, RequestError};
 use std::borrow::Cow;
 
 /// The kind of a refusal, numbered as in gRPC and in etcd's JSON.

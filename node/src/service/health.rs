@@ -3,9 +3,9 @@
 //! A node without a cluster is alive and never ready: it waits for the admin service.
 
 use super::call::Service;
-use crate::env::within;
-use crate::kv::AlarmKind;
-use crate::member::{Phase, RequestError, Role};
+use quorate_base::env::within;
+use quorate_kv::AlarmKind;
+use quorate_member::{Phase, RequestError, Role};
 use std::time::Duration;
 
 const READY_INTERVAL: Duration = Duration::from_millis(25);

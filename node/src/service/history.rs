@@ -3,8 +3,8 @@
 use super::call::Call;
 use super::errors::{self, Status};
 use super::permissions::Asked;
-use crate::kv::{Interval, KeyChange, Revision};
 use bytes::Bytes;
+use quorate_kv::{Interval, KeyChange, Revision};
 
 impl Call<'_> {
     /// What this member takes for the time, ms since 1970.

@@ -7,11 +7,11 @@ use super::errors::{Code, Status};
 use super::maintenance::Standing;
 use super::permissions::Asked;
 use super::timers::SlowRequest;
-use crate::kv::{
-    Browse, Granted, Interval, KeyChange, LeaseId, Page, RangeRequest, Reader, Revision,
-};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use quorate_kv::{
+    Browse, Granted, Interval, KeyChange, LeaseId, Page, RangeRequest, Reader, Revision,
+};
 use std::sync::Arc;
 
 const LEASES_MAX: usize = 100;

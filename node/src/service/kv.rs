@@ -9,14 +9,14 @@ use super::errors::{self, Code, Status};
 use super::maintenance::Shortage;
 use super::permissions::Asked;
 use super::timers::{Phase, Stopwatch, Timed};
-use crate::env::within;
-use crate::kv::{
+use bytes::Bytes;
+use quorate_base::env::within;
+use quorate_kv::{
     Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
     RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
     quota, validate,
 };
-use crate::member::{MemberStatus, RequestError};
-use bytes::Bytes;
+use quorate_member::{MemberStatus, RequestError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -5,8 +5,8 @@ use super::errors::{self, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Asked;
 use super::timers::{Phase, Stopwatch, Timed};
-use crate::kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 use bytes::Bytes;
+use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;

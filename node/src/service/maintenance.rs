@@ -5,9 +5,9 @@ use super::errors::{self, Code, Status};
 use super::kv::propose;
 use super::permissions::Asked;
 use crate::config::QUOTA_BYTES_DEFAULT;
-use crate::env::Space;
-use crate::kv::{Alarm, HashKv, Op, Response, Revision};
-use crate::member::{MemberStatus, Phase};
+use quorate_base::env::Space;
+use quorate_kv::{Alarm, HashKv, Op, Response, Revision};
+use quorate_member::{MemberStatus, Phase};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use super::call::Service;
 use super::maintenance::Standing;
-use crate::member::Role;
+use quorate_member::Role;
 
 impl Service {
     pub fn render_metrics(&self) -> String {

@@ -42,17 +42,14 @@ pub use election::Claim;
 pub use errors::{Code, Status};
 pub use health::{Check, Probe};
 pub use inspect::{ListedClaim, ListedLease, Rights};
-pub use lease::TimeToLive;
 pub use maintenance::{Shortage, Standing};
-pub use overload::{
-    INFLIGHT_REQUESTS_MAX, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX,
-};
+pub use overload::INFLIGHT_REQUESTS_MAX;
 pub use range_stream::Pages;
 pub use timers::SlowRequest;
 pub use watch::WatchStream;
 pub use watchers::types::{News, SharedEvent, Watch, WatchResponse};
 
-pub use crate::member::{
+pub use quorate_member::{
     AdminError, Bootstrap, Join, Member, MemberStatus, MembershipView, Phase, Recover,
     RequestError, Role,
 };

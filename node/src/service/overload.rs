@@ -5,7 +5,7 @@
 use super::budget::Budget;
 use super::call::Config;
 use super::errors::{self, Status};
-use crate::env::Clock;
+use quorate_base::env::Clock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -88,7 +88,7 @@ impl Drop for Admitted<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::real::SystemClock;
+    use quorate_base::env::real::SystemClock;
 
     #[test]
     fn what_does_not_fit_is_refused_and_room_comes_back() {

@@ -4,10 +4,10 @@ use super::call::{ApiVersion, Call, Client};
 use super::errors;
 use super::errors::Status;
 use super::overload::Admitted;
-use crate::kv::{
+use quorate_kv::{
     Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
 };
-use crate::member::Phase;
+use quorate_member::Phase;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::errors::{Code, Status};
-use crate::kv::{
+use quorate_kv::{
     Interval, KeyValue, RangeRequest, RangeResult, Revision, SortOrder, SortTarget, validate,
 };
 use std::cmp::Ordering;

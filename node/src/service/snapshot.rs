@@ -4,9 +4,9 @@
 use super::call::{Call, Client};
 use super::errors::{self, Status};
 use super::permissions::Asked;
-use crate::env::within;
-use crate::kv::{self, Archive};
 use bytes::Bytes;
+use quorate_base::env::within;
+use quorate_kv::{self as kv, Archive};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;

@@ -2,10 +2,10 @@
 
 use super::call::Client;
 use super::errors::Status;
-use crate::env::locks::Mutex;
-use crate::kv::Caller;
-use crate::metrics::{RequestTimer, ServerMetrics};
 use bytes::Bytes;
+use quorate_base::env::locks::Mutex;
+use quorate_kv::Caller;
+use quorate_member::metrics::{RequestTimer, ServerMetrics};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 

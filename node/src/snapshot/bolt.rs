@@ -3,8 +3,8 @@
 //! May assume nothing about the file. Must not know: what etcd keeps there.
 
 use super::error::Error;
-use crate::codec::{u32_at, u64_at};
 use bytes::Bytes;
+use quorate_base::codec::{u32_at, u64_at};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 

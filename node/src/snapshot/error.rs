@@ -1,7 +1,8 @@
 //! Why a snapshot file cannot be used.
 
-use crate::member::LifeError;
-use crate::{kv, storage};
+use quorate_kv as kv;
+use quorate_member::LifeError;
+use quorate_storage as storage;
 use std::io;
 use std::path::PathBuf;
 

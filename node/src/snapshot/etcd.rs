@@ -2,11 +2,11 @@
 
 use super::bolt::Database;
 use super::error::Error;
-use crate::kv::auth::{AuthStatus, Permission, User};
-use crate::kv::{Imported, Interval, KeyValue, LeaseId, Revision};
 use bytes::Bytes;
 use quorate_api::authpb::permission::Type;
 use quorate_api::{authpb, mvccpb};
+use quorate_kv::auth::{AuthStatus, Permission, User};
+use quorate_kv::{Imported, Interval, KeyValue, LeaseId, Revision};
 use std::fs::File;
 
 const BAD_ROW: Error = Error::Damaged("a row of the database makes no sense");

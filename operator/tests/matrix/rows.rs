@@ -178,7 +178,7 @@ const CONVERGENCE: &str = "operator/tests/convergence.rs";
 const ACCESS: &str = "operator/src/platform/kubernetes/access.rs";
 const WATCH: &str = "operator/src/process/watch.rs";
 const QUEUE: &str = "operator/src/process/queue.rs";
-const REPLICA: &str = "node/src/member/tests/mod.rs";
+const REPLICA: &str = "node/member/src/tests/mod.rs";
 
 const TWO_OPERATORS: &str = "two_concurrent_operators_create_one_cluster";
 const LATE: &str = "outdated_decision_of_another_operator_is_refused";
@@ -309,7 +309,7 @@ pub const ROWS: &[Row] = &[
         "nodes never add themselves; a slot does not run on the volume of a removed member",
         &[Fault::Removed, Fault::Kill], &[
         script("h20_removed_and_dead", "RemovedComesBack"),
-        elsewhere("node/src/storage/identity.rs", "a_removed_member_stays_removed"),
+        elsewhere("node/storage/src/identity.rs", "a_removed_member_stays_removed"),
     ]),
     row(21, "The spec changes its mind midway",
         "every pass reads the spec; before the removal an operation is given up, afterwards finished",
@@ -541,7 +541,7 @@ pub const ROWS: &[Row] = &[
         script("recover_waits_for_the_outage_to_last", "RecoverAtOnce"),
         elsewhere("operator/tests/kubernetes/clocks.rs", "outage_is_measured_by_the_clock_of_the_api_server"),
         script("recover_h59_one_may_still_serve", "RecoverBesideOthers"),
-        elsewhere("node/src/member/tests/recover.rs", "p39_the_old_majority_that_comes_back_serves_nobody"),
+        elsewhere("node/member/src/tests/recover.rs", "p39_the_old_majority_that_comes_back_serves_nobody"),
     ]),
     row(60, "Somebody scales or edits the StatefulSet by hand",
         "the template is replaced as a whole, the size raised at once and lowered by the protocol",

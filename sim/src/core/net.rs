@@ -1,7 +1,7 @@
 //! The simulated network: delay, loss, duplicates, very old messages, partitions of every shape.
 
 use crate::core::options::{ELECTION_TICKS, Options, TICK_US};
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use quorate_raft::MemberId;
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use crate::core::world::{self, Summary};
 use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};
 use crate::trace::Trace;
 use crate::violation::Violation;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use std::fmt;
 
 /// One tick of Raft's clock, in microseconds of virtual time.

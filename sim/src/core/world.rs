@@ -15,7 +15,7 @@ use crate::core::store::{Durable, Recovery, Store, parallel::Parallel, wal::WalS
 use crate::trace::{self, Trace};
 use crate::verdict::Total;
 use crate::violation::Violation;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use quorate_raft::{
     Envelope, LogIndex, MemberId, Membership, Notice, Output, Persist, PersistId, SnapshotMeta,
 };

@@ -7,12 +7,12 @@
 use super::machine::{Machine, PEER_PORT, Program};
 use super::world::{World, sleep_ms};
 use crate::violation::{Violation, ensure};
+use quorate_base::env::Rng;
+use quorate_base::env::sim::Tape;
+use quorate_member::{Join, Member, MembershipView, Phase};
 use quorate_node::NodeConfig;
 use quorate_node::client::Terms;
 use quorate_node::config::{InitialMember, InitialState, Start};
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::service::{Join, Member, MembershipView, Phase};
 use std::sync::Arc;
 
 #[derive(Debug)]

@@ -8,15 +8,15 @@ use super::machine::Machine;
 use super::options::Options;
 use super::world::{Stage, World};
 use bytes::Bytes;
-use quorate_node::client::{Client, Terms};
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::env::threads::sleep;
-use quorate_node::internals::kv::{
+use quorate_base::env::Rng;
+use quorate_base::env::sim::Tape;
+use quorate_base::env::threads::sleep;
+use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue, Put, RangeRequest,
     RangeResult, Revision, Txn, TxnOp,
 };
-use quorate_node::internals::service::{self, Code, Status, errors};
+use quorate_node::client::{Client, Terms};
+use quorate_node::sim::{self as service, Code, Status, errors};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,9 +3,9 @@
 
 use super::machine::Machine;
 use super::world::{POLL_MS, World, sleep_ms};
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::service::Phase;
+use quorate_base::env::Rng;
+use quorate_base::env::sim::Tape;
+use quorate_member::Phase;
 use std::sync::Arc;
 
 /// The length of a run.

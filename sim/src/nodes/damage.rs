@@ -3,11 +3,11 @@
 
 use super::machine::Machine;
 use super::world::{World, sleep_ms};
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::{SECTOR_BYTES, SimDisk, Tape};
-use quorate_node::internals::service::{MemberStatus, Phase};
-use quorate_node::internals::storage::{Verdict, Wal, WalOptions};
+use quorate_base::env::Rng;
+use quorate_base::env::sim::{SECTOR_BYTES, SimDisk, Tape};
+use quorate_member::{MemberStatus, Phase};
 use quorate_raft::{EntryId, mark};
+use quorate_storage::{Verdict, Wal, WalOptions};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,8 @@
 use super::machine::Machine;
 use super::threads::Process;
 use super::{crash_states, traps};
-use quorate_node::internals::env::threads::sleep;
-use quorate_node::internals::env::{Disk, File, OpenMode, Space};
+use quorate_base::env::threads::sleep;
+use quorate_base::env::{Disk, File, OpenMode, Space};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use super::options::Options;
 use super::world::{World, sleep_ms};
 use super::{crash_states, damage, traps};
 use crate::mixture::one_of;
-use quorate_node::internals::env::sim::{Fault as DiskFault, Tape};
+use quorate_base::env::sim::{Fault as DiskFault, Tape};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -6,9 +6,9 @@ use super::history::{Answer, Call, Request};
 use super::world::{World, sleep_ms};
 use crate::mixture::one_of;
 use crate::violation::{Violation, ensure};
+use quorate_base::env::sim::Tape;
+use quorate_kv::{Interval, LeaseId, Put, RangeRequest};
 use quorate_node::client::Terms;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::kv::{Interval, LeaseId, Put, RangeRequest};
 
 /// Of the keys that have a lease.
 const PREFIX: &str = "kl";

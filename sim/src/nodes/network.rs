@@ -6,10 +6,10 @@
 //! Must not know: what is sent.
 
 use super::threads::Threads;
-use quorate_node::internals::env::locks::{Condvar, Mutex, MutexGuard};
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::env::threads::sleep;
-use quorate_node::internals::env::{Listener, Network, Socket};
+use quorate_base::env::locks::{Condvar, Mutex, MutexGuard};
+use quorate_base::env::sim::Tape;
+use quorate_base::env::threads::sleep;
+use quorate_base::env::{Listener, Network, Socket};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Shutdown, SocketAddr};

@@ -4,7 +4,7 @@
 use super::threads::Threads;
 use crate::trace::Trace;
 use crate::violation::Violation;
-use quorate_node::internals::env::locks::Mutex;
+use quorate_base::env::locks::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Write};
 use std::sync::{Arc, OnceLock};
@@ -15,6 +15,14 @@ use tracing::{Dispatch, Event, Metadata, Subscriber};
 
 /// The target under which a member logs each entry that it applies.
 const APPLIED: &str = "applied";
+/// The crates whose log lines are part of a trace.
+const NODE_CRATES: [&str; 5] = [
+    "quorate_base",
+    "quorate_storage",
+    "quorate_kv",
+    "quorate_member",
+    "quorate_node",
+];
 /// Ends the name of a machine that is no part of the cluster, and may have a future of its own.
 pub const FORK: &str = "'";
 
@@ -143,7 +151,8 @@ impl Subscriber for Observer {
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target();
-        target == APPLIED || (self.is_tracing && target.starts_with("quorate_node"))
+        target == APPLIED
+            || (self.is_tracing && NODE_CRATES.iter().any(|name| target.starts_with(name)))
     }
 
     fn event(&self, event: &Event<'_>) {

@@ -4,7 +4,7 @@ use super::Summary;
 use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};
 use crate::trace::Trace;
 use crate::violation::Violation;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use std::fmt;
 
 /// The mixture of one seed.

@@ -4,9 +4,9 @@ use super::clients::answer;
 use super::history::{Answer, Request};
 use super::machine::Machine;
 use super::world::World;
+use quorate_base::env::sim::Tape;
+use quorate_kv::{Compact, Revision};
 use quorate_node::client::Terms;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::kv::{Compact, Revision};
 
 /// Copies what a member has beyond the last revision copied, and returns the new last one.
 pub fn copy_from(world: &World, machine: &Machine) -> i64 {

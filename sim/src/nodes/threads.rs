@@ -7,9 +7,9 @@
 
 use super::coroutine::{self, Coroutine, Turn, Work};
 use crate::agenda::{Agenda, Due};
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::env::sim::threads::{Scheduler, ThreadId, install};
-use quorate_node::internals::env::{Clock, Rng, Timer};
+use quorate_base::env::sim::Tape;
+use quorate_base::env::sim::threads::{Scheduler, ThreadId, install};
+use quorate_base::env::{Clock, Rng, Timer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -4,7 +4,7 @@
 use super::machine::Machine;
 use super::world::{POLL_MS, World, sleep_ms};
 use crate::mixture::one_of;
-use quorate_node::internals::env::sim::{Fault, Tape};
+use quorate_base::env::sim::{Fault, Tape};
 use std::sync::Arc;
 
 /// Parts of the paths that are aimed at.

@@ -191,7 +191,7 @@ struct Family {
 fn declared() -> Result<BTreeMap<String, Family>> {
     let mut families = BTreeMap::new();
     for path in [
-        "node/src/metrics/families.txt",
+        "node/member/src/metrics/families.txt",
         "operator/src/process/families.txt",
     ] {
         for line in shell::read(&shell::root().join(path))?.lines() {

@@ -63,7 +63,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "service is etcd's semantics without a wire: encode in server; time comes from env::Clock",
     ),
     (
-        "node/src/member/core",
+        "node/member/src/core",
         &[
             "std::thread",
             "std::sync::mpsc",
@@ -89,12 +89,12 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "a core is a function: the driver tells it the time, and carries out its effects",
     ),
     (
-        "node/src/member/driver",
+        "node/member/src/driver",
         &["crate::member::handle", "crate::member::life"],
         "the driver runs a member that is there; who made it lies above: move what both need down",
     ),
     (
-        "node/src/member",
+        "node/member/src",
         &[
             "crate::server",
             "crate::service",
@@ -106,7 +106,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "a member is asked through its handle, and knows no wire but that of its peers",
     ),
     (
-        "node/src/auto_compaction",
+        "node/member/src/auto_compaction",
         &[
             "crate::storage",
             "crate::server",
@@ -118,7 +118,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "auto_compaction proposes like any client: member::Handle and plain values of kv",
     ),
     (
-        "node/src/kv",
+        "node/kv/src",
         &[
             "crate::member",
             "crate::server",
@@ -138,7 +138,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "kv is the deterministic state machine: time and IDs arrive in the command",
     ),
     (
-        "node/src/storage",
+        "node/storage/src",
         &[
             "crate::kv",
             "crate::member",
@@ -151,7 +151,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "storage knows files through env::Disk and nothing above it",
     ),
     (
-        "node/src/transport",
+        "node/member/src/transport",
         &[
             "crate::kv",
             "crate::member",
@@ -163,7 +163,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "transport moves frames; of storage it knows the life of a peer, a plain value",
     ),
     (
-        "node/src/tls",
+        "node/member/src/tls",
         &[
             "crate::member",
             "crate::server",
@@ -202,7 +202,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-/// What only `node/src/env` may name, so that the simulator can stand in for it. `server` is not
+/// What only `node/base/src/env` may name, so that the simulator can stand in for it. `server` is not
 /// simulated, and has its own.
 const BEHIND_DOORS: &[&str] = &[
     "thread::spawn",

@@ -198,7 +198,7 @@ pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
 
 /// Prints how often the core and the log state what they believe; a number to steer by.
 pub fn print_assertion_density() -> Result<()> {
-    for folder in ["raft/src", "node/src/storage"] {
+    for folder in ["raft/src", "node/storage/src"] {
         let (mut lines, mut assertions) = (0_usize, 0_usize);
         for path in shell::files(folder, ".rs")? {
             let text = shell::read(&path)?;

@@ -1,14 +1,14 @@
 //! gRPC: through the generated clients, and frame by frame for what no client would send.
 
 use super::Served;
-use crate::member::Role;
-use crate::member::solo::MEMBER_ID;
 use bytes::Bytes;
 use http::{HeaderMap, Request};
 use quorate_api::admin::v1 as admin;
 use quorate_api::admin::v1::admin_client::AdminClient;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
+use quorate_member::Role;
+use quorate_member::testing::solo::MEMBER_ID;
 use std::future::poll_fn;
 use std::time::Duration;
 use tonic::Code;
@@ -410,7 +410,7 @@ async fn health_and_reflection_answer_on_the_same_port() {
     );
     served
         .solo
-        .change(|status| status.phase = crate::member::Phase::Stopping);
+        .change(|status| status.phase = quorate_member::Phase::Stopping);
     assert_eq!(
         watch.message().await.unwrap().unwrap().status(),
         ServingStatus::NotServing

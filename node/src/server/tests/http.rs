@@ -1,7 +1,7 @@
 //! Plain HTTP: what works, and what every mistake is told.
 
 use super::Served;
-use crate::member::Role;
+use quorate_member::Role;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -616,8 +616,8 @@ async fn metrics_show_the_state_and_what_was_served() {
     }
 }
 
-fn voter(id: u64) -> crate::kv::Member {
-    crate::kv::Member {
+fn voter(id: u64) -> quorate_kv::Member {
+    quorate_kv::Member {
         id,
         ..Default::default()
     }
@@ -669,12 +669,12 @@ async fn a_member_with_a_damaged_log_is_not_ready() {
     let served = Served::unjoined();
     served
         .solo
-        .change(|status| status.phase = crate::member::Phase::Repairing);
+        .change(|status| status.phase = quorate_member::Phase::Repairing);
     let ready = get(&served, "/readyz/data_corruption").await;
     assert_eq!(ready.status, 503);
     assert!(
         ready
             .body
-            .contains(&crate::member::RequestError::Repairing.to_string())
+            .contains(&quorate_member::RequestError::Repairing.to_string())
     );
 }

@@ -2,14 +2,14 @@
 
 use super::grpc::{channel, put};
 use super::{Served, http, service};
-use crate::kv::Caller;
-use crate::member::solo::Solo;
 use crate::server::runtime;
 use ::http::Request;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
+use quorate_kv::Caller;
+use quorate_member::testing::solo::Solo;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;

@@ -9,13 +9,13 @@ mod tls;
 
 use super::{Config, Running, serve};
 use crate::config::{HotSettings, NodeConfig};
-use crate::env::real::SystemClock;
-use crate::env::sim::Tape;
-use crate::member::solo::{REQUEST_BYTES_MAX, Solo};
-use crate::metrics::Metrics;
 use crate::service::{self, Service};
 use crate::settings::Settings;
-use crate::tls::Ports;
+use quorate_base::env::real::SystemClock;
+use quorate_base::env::sim::Tape;
+use quorate_member::metrics::Metrics;
+use quorate_member::testing::solo::{REQUEST_BYTES_MAX, Solo};
+use quorate_member::tls::Ports;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -2,11 +2,11 @@
 
 use super::Served;
 use super::grpc::{channel, put};
-use crate::member::solo::Solo;
 use quorate_api::admin::v1 as admin;
 use quorate_api::client;
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::settings::digest;
+use quorate_member::testing::solo::Solo;
 use std::path::Path;
 use tonic::Code;
 

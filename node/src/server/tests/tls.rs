@@ -3,13 +3,7 @@
 use super::super::{Running, serve};
 use super::Config;
 use crate::config::{HotSettings, NodeConfig};
-use crate::env::Clock;
-use crate::env::real::SystemClock;
-use crate::member::solo::{REQUEST_BYTES_MAX, Solo};
-use crate::metrics::Metrics;
 use crate::service::{self, Service};
-use crate::tls::pki::{LOCAL, TestCa, TestLeaf, put, put_leaf};
-use crate::tls::{Allowed, PortTls, Ports, Settings};
 use quorate_api::admin::v1::{IdentityRequest, IdentityResponse};
 use quorate_api::client::{self as api, Client, Options};
 use quorate_api::etcdserverpb::{PutRequest, RangeRequest};
@@ -17,6 +11,12 @@ use quorate_api::history::v1::ChangesRequest;
 use quorate_api::settings::digest;
 use quorate_api::tls::client::Pem;
 use quorate_api::tls::{ClientTls, Material};
+use quorate_base::env::Clock;
+use quorate_base::env::real::SystemClock;
+use quorate_member::metrics::Metrics;
+use quorate_member::testing::pki::{LOCAL, TestCa, TestLeaf, put, put_leaf};
+use quorate_member::testing::solo::{REQUEST_BYTES_MAX, Solo};
+use quorate_member::tls::{Allowed, PortTls, Ports, Settings};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ impl Secure {
             service::Config::of(&NodeConfig::managed("solo", "unused")),
             handle,
             clock,
-            Box::new(crate::env::sim::Tape::new(1)),
+            Box::new(quorate_base::env::sim::Tape::new(1)),
             Arc::clone(&metrics),
             Arc::clone(&values),
         );

@@ -6,10 +6,10 @@
 use super::interests::Interests;
 use super::outbox::{Item, Outbox, Replay};
 use super::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
-use crate::kv::{Event, Interval, Revision};
 use crate::service::budget::Held;
 use crate::service::errors::Status;
 use bytes::Bytes;
+use quorate_kv::{Event, Interval, Revision};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Poll, Waker};

@@ -3,8 +3,8 @@
 //! An interval is filed under the prefix that all its keys share. Nearly all watched intervals are
 //! one key or one prefix, and for these every candidate is a match.
 
-use crate::kv::Interval;
 use bytes::Bytes;
+use quorate_kv::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Watchers by their number.

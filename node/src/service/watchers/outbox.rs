@@ -3,9 +3,9 @@
 //! Must not know: what a watcher wants.
 
 use super::types::WatchResponse;
-use crate::kv::Revision;
 use crate::service::budget::Held;
 use crate::service::errors::{self, Status};
+use quorate_kv::Revision;
 use std::collections::VecDeque;
 use std::task::Waker;
 
@@ -116,10 +116,10 @@ fn bytes_beside(response: &WatchResponse, neighbour: Option<&Item>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::real::SystemClock;
-    use crate::kv::{Event, KeyValue};
     use crate::service::budget::{Budget, Share};
     use crate::service::watchers::types::{News, SharedEvent};
+    use quorate_base::env::real::SystemClock;
+    use quorate_kv::{Event, KeyValue};
     use std::sync::Arc;
 
     #[test]

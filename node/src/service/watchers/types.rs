@@ -1,7 +1,7 @@
 //! What a watcher asks for, and what its stream says.
 
-use crate::kv::{Event, Interval, Revision};
 use bytes::Bytes;
+use quorate_kv::{Event, Interval, Revision};
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 

@@ -5,10 +5,10 @@
 //! by the one thing that is believed of the log, the highest proof that is left.
 
 use super::wal::DIR;
-use quorate_node::internals::env::sim::{SECTOR_BYTES, SimDisk, Tape};
-use quorate_node::internals::env::{Disk, OpenMode};
-use quorate_node::internals::storage::Position;
-use quorate_node::internals::storage::inspect::inspect;
+use quorate_base::env::sim::{SECTOR_BYTES, SimDisk, Tape};
+use quorate_base::env::{Disk, OpenMode};
+use quorate_storage::Position;
+use quorate_storage::inspect::inspect;
 use std::fmt;
 
 /// What a failing read takes along, and the length of a segment's header.

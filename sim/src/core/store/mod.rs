@@ -9,7 +9,7 @@ pub mod parallel;
 pub mod wal;
 
 use crate::core::machine::Machine;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, Restored, SnapshotMeta, Term,
 };

@@ -4,7 +4,7 @@
 //! some of what follows it without a gap, as a log on a real disk would.
 
 use super::Durable;
-use quorate_node::internals::env::sim::Tape;
+use quorate_base::env::sim::Tape;
 use quorate_raft::{Persist, PersistId};
 use std::collections::VecDeque;
 

@@ -8,10 +8,10 @@ use super::damage::{Harm, read_from_device};
 use super::{Damage, Durable, Recovery};
 use crate::core::machine::{Machine, fingerprint};
 use crate::core::options::Options;
-use quorate_node::internals::env::Rng;
-use quorate_node::internals::env::sim::{Fault, SimDisk, Tape};
-use quorate_node::internals::storage::{Error, Position, Recovered, Verdict, Wal, WalOptions};
+use quorate_base::env::Rng;
+use quorate_base::env::sim::{Fault, SimDisk, Tape};
 use quorate_raft::{EntryId, HardState, LogIndex, MemberId, Persist, PersistId, SnapshotMeta};
+use quorate_storage::{Error, Position, Recovered, Verdict, Wal, WalOptions};
 use std::sync::Arc;
 
 /// Where the log lies on the simulated disk.

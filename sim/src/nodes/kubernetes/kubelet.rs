@@ -4,9 +4,9 @@
 use super::{CLAIMS, Kubernetes, claim, pod};
 use crate::nodes::machine::{Machine, Program};
 use crate::nodes::world::sleep_ms;
+use quorate_base::env::sim::Tape;
 use quorate_node::flags::{self, CalledAs, Request};
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::service::{Check, Probe};
+use quorate_node::sim::{Check, Probe};
 use quorate_operator::sim::api::collection;
 use quorate_operator::sim::controllers::settings_of;
 use serde_json::{Value, json};

@@ -4,8 +4,8 @@
 use super::{CLAIMS, Kubernetes, claim, pod};
 use crate::nodes::machine::Machine;
 use crate::nodes::world::sleep_ms;
-use quorate_node::internals::env::sim::Tape;
-use quorate_node::internals::service::Phase;
+use quorate_base::env::sim::Tape;
+use quorate_member::Phase;
 use quorate_operator::sim::api::{CLUSTER, collection};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -1,0 +1,532 @@
+//! One encoding for what members tell each other and keep on disk: commands, messages, small
+//! records.
+//!
+//! A type is declared once, in a table ([`codec!`]) that gives both directions. Numbers are
+//! varints, byte strings and lists have their length in front, a variant begins with its number.
+//! Reading is total: any bytes give a value or a [`DecodeError`]. It allocates in proportion to the
+//! bytes that are there, and no more list items than the caller allows. A type can contain itself
+//! only through a list, so lists are where nesting is bounded.
+//! Must not know: what a value means, where its bytes come from.
+
+mod raft;
+#[cfg(test)]
+mod tests;
+
+pub use raft::{LEAVE_CONTEXT_BYTES_MAX, MEMBERSHIP_IDS_MAX, membership_bytes_max, membership_ids};
+
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+/// Lists within lists: deeper ones are refused.
+pub const DEPTH_MAX: usize = 129;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    /// The input ends within a field, or claims more bytes than it has.
+    #[error("it ends within the field at byte {at}")]
+    Truncated { at: usize },
+    /// A number that names no variant or version that this program knows.
+    #[error("unknown {what} {number} at byte {at}")]
+    Unknown {
+        what: &'static str,
+        number: u64,
+        at: usize,
+    },
+    /// A number larger than its field.
+    #[error("the number at byte {at} is too large")]
+    Overlong { at: usize },
+    /// More lists within lists, or more items, than any such value may have.
+    #[error("too many nested items at byte {at}")]
+    TooMany { at: usize },
+    #[error("it has {what}")]
+    TooLarge { what: &'static str },
+    #[error("the text at byte {at} is not UTF-8")]
+    Text { at: usize },
+    /// A set or map that is not in ascending order.
+    #[error("the items at byte {at} are not in order")]
+    Order { at: usize },
+    #[error("{0} bytes follow the end")]
+    Trailing(usize),
+}
+
+/// A value that can be written as bytes and read back.
+pub trait Codec: Sized {
+    fn write(&self, out: &mut Vec<u8>);
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError>;
+}
+
+pub fn encoded(value: &impl Codec) -> Vec<u8> {
+    let mut out = Vec::new();
+    value.write(&mut out);
+    out
+}
+
+/// Takes values from the front of bytes, never beyond their end.
+#[derive(Clone, Debug)]
+pub struct Reader<'a> {
+    rest: &'a [u8],
+    /// The whole input, if byte strings may be slices of it.
+    shared: Option<&'a Bytes>,
+    len: usize,
+    /// List items that may still come.
+    items: usize,
+    /// Lists within lists that may still come.
+    depth: usize,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads `bytes`, which may hold `items_max` list items in all. Byte strings are copied.
+    pub const fn new(bytes: &'a [u8], items_max: usize) -> Self {
+        Self {
+            rest: bytes,
+            shared: None,
+            len: bytes.len(),
+            items: items_max,
+            depth: DEPTH_MAX,
+        }
+    }
+
+    /// As [`Reader::new`], but byte strings are slices of `bytes` and not copies.
+    pub fn sharing(bytes: &'a Bytes, items_max: usize) -> Self {
+        Self {
+            shared: Some(bytes),
+            ..Self::new(bytes, items_max)
+        }
+    }
+
+    pub fn read<T: Codec>(&mut self) -> Result<T, DecodeError> {
+        T::read(self)
+    }
+
+    /// The next value, which must be the last one.
+    pub fn read_all<T: Codec>(mut self) -> Result<T, DecodeError> {
+        let value = T::read(&mut self)?;
+        match self.rest {
+            [] => Ok(value),
+            rest => Err(DecodeError::Trailing(rest.len())),
+        }
+    }
+
+    /// Goes on if the next byte is `known`, the one format that this program reads.
+    pub fn format(&mut self, what: &'static str, known: u8) -> Result<(), DecodeError> {
+        let at = self.position();
+        match self.byte()? {
+            number if number == known => Ok(()),
+            number => Err(DecodeError::Unknown {
+                what,
+                number: number.into(),
+                at,
+            }),
+        }
+    }
+
+    pub const fn rest(&self) -> &'a [u8] {
+        self.rest
+    }
+
+    pub const fn position(&self) -> usize {
+        self.len - self.rest.len()
+    }
+
+    pub fn byte(&mut self) -> Result<u8, DecodeError> {
+        let at = self.position();
+        let (byte, rest) = self
+            .rest
+            .split_first()
+            .ok_or(DecodeError::Truncated { at })?;
+        self.rest = rest;
+        Ok(*byte)
+    }
+
+    pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
+        let at = self.position();
+        let (taken, rest) = self
+            .rest
+            .split_at_checked(count)
+            .ok_or(DecodeError::Truncated { at })?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    /// A byte string with its length in front.
+    fn string(&mut self) -> Result<&'a [u8], DecodeError> {
+        let at = self.position();
+        let len = usize::try_from(self.read::<u64>()?).unwrap_or(usize::MAX);
+        self.take(len).map_err(|_| DecodeError::Truncated { at })
+    }
+
+    fn list<T: Codec>(&mut self) -> Result<Vec<T>, DecodeError> {
+        let at = self.position();
+        // Every item takes a byte at least, so a count beyond the input is never believed.
+        let count = usize::try_from(self.read::<u64>()?)
+            .ok()
+            .filter(|count| *count <= self.rest.len())
+            .ok_or(DecodeError::Truncated { at })?;
+        let (Some(items), Some(depth)) = (self.items.checked_sub(count), self.depth.checked_sub(1))
+        else {
+            return Err(DecodeError::TooMany { at });
+        };
+        (self.items, self.depth) = (items, depth);
+        let list = (0..count).map(|_| T::read(self)).collect();
+        self.depth += 1;
+        list
+    }
+
+    /// A list in strictly ascending order of `key`, so that a value has one encoding only.
+    fn ordered<T: Codec, K: Ord>(&mut self, key: fn(&T) -> &K) -> Result<Vec<T>, DecodeError> {
+        let at = self.position();
+        let list = self.list::<T>()?;
+        if list.is_sorted_by(|one, next| key(one) < key(next)) {
+            Ok(list)
+        } else {
+            Err(DecodeError::Order { at })
+        }
+    }
+}
+
+/// Declares how types are written and read: a struct by its fields in order, a variant by its
+/// number and its fields. Numbers stay for ever. A field that is missing in the table does not
+/// compile.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! codec_table {
+    () => {};
+    (struct $name:ident { $($field:ident),* $(,)? } $($more:tt)*) => {
+        impl $crate::codec::Codec for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                let Self { $($field),* } = self;
+                $($crate::codec::Codec::write($field, out);)*
+            }
+
+            fn read(
+                from: &mut $crate::codec::Reader<'_>,
+            ) -> Result<Self, $crate::codec::DecodeError> {
+                $(let $field = from.read()?;)*
+                Ok(Self { $($field),* })
+            }
+        }
+        $crate::codec::codec!($($more)*);
+    };
+    (struct $name:ident ($field:ident) $($more:tt)*) => {
+        impl $crate::codec::Codec for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                $crate::codec::Codec::write(&self.0, out);
+            }
+
+            fn read(
+                from: &mut $crate::codec::Reader<'_>,
+            ) -> Result<Self, $crate::codec::DecodeError> {
+                from.read().map(Self)
+            }
+        }
+        $crate::codec::codec!($($more)*);
+    };
+    (enum $name:ident {
+        $($number:literal = $variant:ident
+            $(($($item:ident),*))?
+            $({ $($field:ident),* $(,)? })?
+        ),* $(,)?
+    } $($more:tt)*) => {
+        impl $crate::codec::Codec for $name {
+            fn write(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant $(($($item),*))? $({ $($field),* })? => {
+                        out.push($number);
+                        $($($crate::codec::Codec::write($item, out);)*)?
+                        $($($crate::codec::Codec::write($field, out);)*)?
+                    })*
+                }
+            }
+
+            fn read(
+                from: &mut $crate::codec::Reader<'_>,
+            ) -> Result<Self, $crate::codec::DecodeError> {
+                let at = from.position();
+                match from.byte()? {
+                    $($number => {
+                        $($(let $item = from.read()?;)*)?
+                        $($(let $field = from.read()?;)*)?
+                        Ok(Self::$variant $(($($item),*))? $({ $($field),* })?)
+                    })*
+                    number => Err($crate::codec::DecodeError::Unknown {
+                        what: stringify!($name),
+                        number: number.into(),
+                        at,
+                    }),
+                }
+            }
+        }
+        $crate::codec::codec!($($more)*);
+    };
+}
+#[doc(inline)]
+pub use codec_table as codec;
+
+/// The little-endian number at `at`, in a header that is read in place.
+///
+/// # Panics
+/// When the bytes end before it: the caller has checked the length.
+pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes make a u32"))
+}
+
+/// As [`u32_at`], for eight bytes.
+///
+/// # Panics
+/// As [`u32_at`].
+pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
+    let bytes = bytes[at..at + 8].try_into();
+    u64::from_le_bytes(bytes.expect("eight bytes make a u64"))
+}
+
+/// Seven bits a byte, the lowest first; the top bit says that more follow.
+impl Codec for u64 {
+    fn write(&self, out: &mut Vec<u8>) {
+        let mut number = *self;
+        while number >= 0x80 {
+            out.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        out.push(number as u8);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let at = from.position();
+        let mut number = 0;
+        for shift in (0..Self::BITS).step_by(7) {
+            let byte = from.byte().map_err(|_| DecodeError::Truncated { at })?;
+            let bits = Self::from(byte & 0x7f);
+            if shift == 63 && bits > 1 {
+                break;
+            }
+            number |= bits << shift;
+            if byte & 0x80 == 0 {
+                return Ok(number);
+            }
+        }
+        Err(DecodeError::Overlong { at })
+    }
+}
+
+/// By its bit pattern: short for what is rarely negative.
+impl Codec for i64 {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.cast_unsigned().write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read().map(u64::cast_signed)
+    }
+}
+
+impl Codec for u32 {
+    fn write(&self, out: &mut Vec<u8>) {
+        u64::from(*self).write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let at = from.position();
+        Self::try_from(from.read::<u64>()?).map_err(|_| DecodeError::Overlong { at })
+    }
+}
+
+impl Codec for bool {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.push(u8::from(*self));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let at = from.position();
+        match from.byte()? {
+            0 => Ok(false),
+            1 => Ok(true),
+            number => Err(DecodeError::Unknown {
+                what: "flag",
+                number: number.into(),
+                at,
+            }),
+        }
+    }
+}
+
+/// As it is, without a length.
+impl<const N: usize> Codec for [u8; N] {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut array = [0; N];
+        array.copy_from_slice(from.take(N)?);
+        Ok(array)
+    }
+}
+
+fn write_string(string: &[u8], out: &mut Vec<u8>) {
+    (string.len() as u64).write(out);
+    out.extend_from_slice(string);
+}
+
+impl Codec for Bytes {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_string(self, out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let string = from.string()?;
+        let end = from.position();
+        Ok(match from.shared {
+            Some(input) => input.slice(end - string.len()..end),
+            None => Self::copy_from_slice(string),
+        })
+    }
+}
+
+impl Codec for Arc<[u8]> {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_string(self, out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.string().map(Self::from)
+    }
+}
+
+impl Codec for String {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_string(self.as_bytes(), out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let at = from.position();
+        let text = std::str::from_utf8(from.string()?);
+        text.map(str::to_owned)
+            .map_err(|_| DecodeError::Text { at })
+    }
+}
+
+impl Codec for Arc<str> {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_string(self.as_bytes(), out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read::<String>().map(Self::from)
+    }
+}
+
+codec! {
+    enum IpAddr { 4 = V4(address), 6 = V6(address) }
+}
+
+impl Codec for Ipv4Addr {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.octets().write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read::<[u8; 4]>().map(Self::from)
+    }
+}
+
+impl Codec for Ipv6Addr {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.octets().write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read::<[u8; 16]>().map(Self::from)
+    }
+}
+
+impl<T: Codec> Codec for Arc<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        T::write(self, out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read().map(Self::new)
+    }
+}
+
+impl<T: Codec> Codec for Option<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.is_some().write(out);
+        if let Some(value) = self {
+            value.write(out);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.read::<bool>()?.then(|| from.read()).transpose()
+    }
+}
+
+impl<T: Codec, E: Codec> Codec for Result<T, E> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.is_ok().write(out);
+        match self {
+            Ok(value) => value.write(out),
+            Err(error) => error.write(out),
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(if from.read()? {
+            Ok(from.read()?)
+        } else {
+            Err(from.read()?)
+        })
+    }
+}
+
+impl<A: Codec, B: Codec> Codec for (A, B) {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+        self.1.write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok((from.read()?, from.read()?))
+    }
+}
+
+impl<T: Codec> Codec for Vec<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).write(out);
+        self.iter().for_each(|item| item.write(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        from.list()
+    }
+}
+
+impl<T: Codec + Ord> Codec for BTreeSet<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).write(out);
+        self.iter().for_each(|item| item.write(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(from.ordered(|item: &T| item)?.into_iter().collect())
+    }
+}
+
+impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
+    fn write(&self, out: &mut Vec<u8>) {
+        (self.len() as u64).write(out);
+        for (key, value) in self {
+            key.write(out);
+            value.write(out);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let pairs = from.ordered(|(key, _): &(K, V)| key)?;
+        Ok(pairs.into_iter().collect())
+    }
+}

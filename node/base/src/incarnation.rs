@@ -1,0 +1,147 @@
+//! Which life of which data directory speaks, told so that nobody else can say the same (W7).
+//!
+//! A directory has a secret of its own. To each peer the member calls itself by another name made
+//! from it, so that what one peer has heard is worth nothing at another; and each start carries a
+//! seal that only this directory can make. A member that is told "a later start of you was seen"
+//! believes one single word if it comes with the seal of that start, and no word without.
+//! Must not know: files, sockets.
+//! Caveat: on a network without TLS whoever reads along hears names and seals.
+
+use crate::codec::codec;
+use sha2::{Digest, Sha256};
+use std::fmt;
+
+/// One start of a data directory, as told to one peer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct PeerStart {
+    pub incarnation: u64,
+    /// Random, new at every start: tells two processes on copies of one directory apart.
+    pub boot_nonce: u64,
+    /// Made from both and the directory's secret.
+    pub seal: [u8; 16],
+}
+
+/// One life of a peer, as it introduces itself to this member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerLife {
+    /// What the peer's data directory is called between the two; told to nobody else.
+    pub directory: [u8; 16],
+    pub start: PeerStart,
+}
+
+#[derive(Clone, Copy)]
+pub struct OwnLife {
+    secret: [u8; 16],
+    incarnation: u64,
+    boot_nonce: u64,
+}
+
+codec! {
+    struct PeerLife { directory, start }
+    struct PeerStart { incarnation, boot_nonce, seal }
+}
+
+/// The seal is for the peer alone.
+impl fmt::Debug for PeerStart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "start {}", self.incarnation)
+    }
+}
+
+/// The secret is nobody's business.
+impl fmt::Debug for OwnLife {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "start {}", self.incarnation)
+    }
+}
+
+impl OwnLife {
+    pub const fn new(secret: [u8; 16], incarnation: u64, boot_nonce: u64) -> Self {
+        Self {
+            secret,
+            incarnation,
+            boot_nonce,
+        }
+    }
+
+    pub fn told_to(&self, peer: u64) -> PeerLife {
+        PeerLife {
+            directory: self.digest(b"directory", peer, 0, 0),
+            start: PeerStart {
+                incarnation: self.incarnation,
+                boot_nonce: self.boot_nonce,
+                seal: self.seal(peer, self.incarnation, self.boot_nonce),
+            },
+        }
+    }
+
+    /// Whether `seen`, which `peer` holds against us, proves that this directory is an older copy,
+    /// or that another process runs on a copy of it.
+    pub fn is_outlived_by(&self, peer: u64, seen: &PeerStart) -> bool {
+        let later = seen.incarnation > self.incarnation
+            || (seen.incarnation == self.incarnation && seen.boot_nonce != self.boot_nonce);
+        later && seen.seal == self.seal(peer, seen.incarnation, seen.boot_nonce)
+    }
+
+    fn seal(&self, peer: u64, incarnation: u64, boot_nonce: u64) -> [u8; 16] {
+        self.digest(b"start    ", peer, incarnation, boot_nonce)
+    }
+
+    /// All parts have a fixed length, so that no two inputs share their bytes.
+    fn digest(&self, what: &[u8; 9], peer: u64, incarnation: u64, boot_nonce: u64) -> [u8; 16] {
+        let mut digest = Sha256::new();
+        digest.update(self.secret);
+        digest.update(what);
+        for number in [peer, incarnation, boot_nonce] {
+            digest.update(number.to_le_bytes());
+        }
+        let mut first = [0; 16];
+        first.copy_from_slice(&digest.finalize()[..16]);
+        first
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn w7_only_the_seal_of_a_later_start_proves_that_a_directory_is_an_older_copy() {
+        const PEER: u64 = 2;
+        let start = |incarnation, boot_nonce| OwnLife::new([7; 16], incarnation, boot_nonce);
+        let ours = start(5, 50);
+        let forged = PeerStart {
+            incarnation: 1 << 40,
+            ..ours.told_to(PEER).start
+        };
+        let cases = [
+            ("a later start", start(6, 60).told_to(PEER), true),
+            (
+                "another process on a copy",
+                start(5, 51).told_to(PEER),
+                true,
+            ),
+            ("this very start", ours.told_to(PEER), false),
+            ("an earlier start", start(4, 40).told_to(PEER), false),
+            ("told to another peer", start(6, 60).told_to(3), false),
+            (
+                "of another directory",
+                OwnLife::new([8; 16], 6, 60).told_to(PEER),
+                false,
+            ),
+        ];
+        for (case, seen, expected) in cases {
+            assert_eq!(ours.is_outlived_by(PEER, &seen.start), expected, "{case}");
+        }
+        assert!(!ours.is_outlived_by(PEER, &forged), "a forged number");
+    }
+
+    #[test]
+    fn a_directory_has_one_name_with_a_peer_and_another_with_the_next() {
+        let named = |incarnation, peer| OwnLife::new([7; 16], incarnation, 1).told_to(peer);
+        assert_eq!(named(1, 2).directory, named(9, 2).directory);
+        assert_ne!(named(1, 2).directory, named(1, 3).directory);
+        let shown = format!("{:?}", OwnLife::new([7; 16], 3, 1));
+        assert_eq!(shown, "start 3", "no secret in the log");
+    }
+}

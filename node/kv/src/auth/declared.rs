@@ -1,0 +1,264 @@
+//! From the users and roles that there are to those that somebody has declared.
+//!
+//! Rights go before others come, and auth is switched on when all who need it exist.
+
+use super::Auth;
+use super::types::{AuthOp, Permission, ROOT};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// What is `None` is left to clients.
+#[derive(Clone, Default)]
+#[cfg_attr(test, derive(Debug))]
+pub struct Declared {
+    pub enabled: bool,
+    /// Root's password.
+    pub root: Option<String>,
+    /// All users but root.
+    pub users: Option<BTreeMap<String, DeclaredUser>>,
+    /// All roles but root.
+    pub roles: Option<BTreeMap<String, Vec<Permission>>>,
+}
+
+#[derive(Clone, Default)]
+#[cfg_attr(test, derive(Debug))]
+pub struct DeclaredUser {
+    pub password: Option<String>,
+    pub roles: BTreeSet<String>,
+}
+
+impl Declared {
+    /// Every password with its user: they are hashed before [`Auth::changes_to`] compares them.
+    pub fn passwords(&mut self) -> impl Iterator<Item = (&str, &mut String)> {
+        let users = self.users.iter_mut().flatten();
+        let users = users.filter_map(|(name, user)| Some((name.as_str(), user.password.as_mut()?)));
+        users.chain(self.root.as_mut().map(|password| (ROOT, password)))
+    }
+}
+
+impl Auth {
+    /// The commands that make this what is declared, whose passwords are hashes.
+    pub fn changes_to(&self, declared: &Declared) -> Vec<AuthOp> {
+        let (mut takes, mut gives) = (Vec::new(), Vec::new());
+        if self.status.enabled && !declared.enabled {
+            takes.push(AuthOp::Disable);
+        }
+        // Roles come before the users who get them, and go after those who have them.
+        let mut ends = Vec::new();
+        if let Some(roles) = &declared.roles {
+            for (role, permissions) in roles {
+                self.change_role(role, permissions, &mut takes, &mut gives);
+            }
+            let others = self.roles.keys().filter(|role| is_other(role, roles));
+            ends.extend(others.map(|role| AuthOp::DeleteRole { role: role.clone() }));
+        }
+        if let Some(users) = &declared.users {
+            let others = self.users.keys().filter(|user| is_other(user, users));
+            takes.extend(others.map(|user| AuthOp::DeleteUser { user: user.clone() }));
+            for (name, user) in users {
+                self.change_user(name, user, &mut takes, &mut gives);
+            }
+        }
+        if let Some(hash) = &declared.root {
+            let root = DeclaredUser {
+                password: Some(hash.clone()),
+                roles: [ROOT.to_owned()].into(),
+            };
+            self.change_user(ROOT, &root, &mut takes, &mut gives);
+        }
+        if declared.enabled && !self.status.enabled {
+            gives.push(AuthOp::Enable);
+        }
+        [takes, ends, gives].concat()
+    }
+
+    fn change_role(
+        &self,
+        role: &str,
+        declared: &[Permission],
+        takes: &mut Vec<AuthOp>,
+        gives: &mut Vec<AuthOp>,
+    ) {
+        let (has, role) = (self.role(role), || role.to_owned());
+        if has.is_err() {
+            gives.push(AuthOp::AddRole { role: role() });
+        }
+        let (has, wanted) = (has.unwrap_or_default(), merged(declared));
+        for Permission { interval, .. } in has {
+            if !wanted.iter().any(|it| it.interval == *interval) {
+                let (role, interval) = (role(), interval.clone());
+                takes.push(AuthOp::Forbid { role, interval });
+            }
+        }
+        for permission in wanted.into_iter().filter(|it| !has.contains(it)) {
+            let role = role();
+            gives.push(AuthOp::Permit { role, permission });
+        }
+    }
+
+    fn change_user(
+        &self,
+        name: &str,
+        declared: &DeclaredUser,
+        takes: &mut Vec<AuthOp>,
+        gives: &mut Vec<AuthOp>,
+    ) {
+        let (user, hash) = (|| name.to_owned(), declared.password.clone());
+        let none = BTreeSet::new();
+        let has = match self.user(name) {
+            Ok(is) if is.hash.is_some() == hash.is_some() => {
+                let changed = hash.filter(|hash| is.hash.as_ref() != Some(hash));
+                takes.extend(changed.map(|hash| AuthOp::SetPassword { user: user(), hash }));
+                &is.roles
+            }
+            // Whether a user has a password is settled when it is added.
+            is => {
+                takes.extend(is.ok().map(|_| AuthOp::DeleteUser { user: user() }));
+                gives.push(AuthOp::AddUser { user: user(), hash });
+                &none
+            }
+        };
+        for role in has.difference(&declared.roles).cloned() {
+            takes.push(AuthOp::RevokeRole { user: user(), role });
+        }
+        for role in declared.roles.difference(has).cloned() {
+            gives.push(AuthOp::GrantRole { user: user(), role });
+        }
+    }
+}
+
+fn is_other<T>(name: &str, declared: &BTreeMap<String, T>) -> bool {
+    name != ROOT && !declared.contains_key(name)
+}
+
+/// A role has one permission for each interval.
+fn merged(permissions: &[Permission]) -> Vec<Permission> {
+    let mut merged: Vec<Permission> = Vec::new();
+    for next in permissions {
+        match merged.iter_mut().find(|it| it.interval == next.interval) {
+            Some(same) => {
+                same.reads |= next.reads;
+                same.writes |= next.writes;
+            }
+            None => merged.push(next.clone()),
+        }
+    }
+    merged
+}
+
+/// For people, and without hashes.
+impl fmt::Display for AuthOp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Enable => write!(f, "enable auth"),
+            Self::Disable => write!(f, "disable auth"),
+            Self::AddUser { user, .. } => write!(f, "add user {user}"),
+            Self::DeleteUser { user } => write!(f, "delete user {user}"),
+            Self::SetPassword { user, .. } => write!(f, "set the password of {user}"),
+            Self::GrantRole { user, role } => write!(f, "grant role {role} to {user}"),
+            Self::RevokeRole { user, role } => write!(f, "revoke role {role} from {user}"),
+            Self::AddRole { role } => write!(f, "add role {role}"),
+            Self::DeleteRole { role } => write!(f, "delete role {role}"),
+            Self::Permit { role, permission } => {
+                let start = permission.interval.start().escape_ascii();
+                write!(f, "set the permission of role {role} for \"{start}\"")
+            }
+            Self::Forbid { role, interval } => {
+                let start = interval.start().escape_ascii();
+                write!(f, "revoke the permission of role {role} for \"{start}\"")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Interval;
+    use proptest::collection::{btree_map, btree_set, vec};
+    use proptest::option;
+    use proptest::prelude::*;
+
+    fn declarations() -> impl Strategy<Value = Declared> {
+        let permission = ("[kl]", any::<bool>(), 1..4_u8).prop_map(|(key, prefix, access)| {
+            let interval = if prefix {
+                Interval::prefix
+            } else {
+                Interval::Key
+            };
+            Permission {
+                interval: interval(key.into()),
+                reads: access & 1 != 0,
+                writes: access & 2 != 0,
+            }
+        });
+        let roles = btree_map("[rs]", vec(permission, 0..4), 0..3);
+        let user = (option::of("[12]"), btree_set("r|s|root", 0..3));
+        let users = btree_map("[ab]", user, 0..3);
+        (any::<bool>(), "[12]", users, roles).prop_map(|(enabled, root, users, roles)| {
+            let users = users.into_iter().map(|(name, (password, mut has))| {
+                has.retain(|role| role == ROOT || roles.contains_key(role));
+                let roles = has;
+                (name, DeclaredUser { password, roles })
+            });
+            Declared {
+                enabled,
+                root: Some(root),
+                users: Some(users.collect()),
+                roles: Some(roles),
+            }
+        })
+    }
+
+    fn after(mut auth: Auth, changes: &[AuthOp]) -> Auth {
+        for change in changes {
+            auth = auth.changed(change).expect("no change is refused").0;
+        }
+        auth
+    }
+
+    fn assert_is(auth: &Auth, declared: &Declared) {
+        assert_eq!(auth.status.enabled, declared.enabled);
+        assert_eq!(auth.user(ROOT).unwrap().hash, declared.root);
+        let (users, roles) = (declared.users.clone(), declared.roles.clone());
+        let (users, roles) = (users.unwrap(), roles.unwrap());
+        assert_eq!(auth.users.len(), users.len() + 1);
+        for (name, user) in users {
+            let is = auth.user(&name).unwrap();
+            assert_eq!((&is.hash, &is.roles), (&user.password, &user.roles));
+        }
+        assert!(auth.roles.keys().eq(roles.keys()));
+        for (name, wanted) in roles {
+            let has = auth.role(&name).unwrap();
+            let rights = |all: &[Permission], key: &str| {
+                let of_key = || all.iter().filter(|it| it.interval.contains(key.as_bytes()));
+                (of_key().any(|it| it.reads), of_key().any(|it| it.writes))
+            };
+            for key in ["k", "k/", "l", "l/", "m"] {
+                assert_eq!(rights(has, key), rights(&wanted, key), "{name}, {key}");
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_declaration_follows_any_other_that_was_cut_off_anywhere(
+            steps in vec((declarations(), 0..12_usize), 1..4),
+            last in declarations(),
+        ) {
+            let mut auth = Auth::default();
+            for (declared, count) in steps {
+                let mut changes = auth.changes_to(&declared);
+                changes.truncate(count);
+                auth = after(auth, &changes);
+            }
+            let changes = auth.changes_to(&last);
+            let auth = after(auth, &changes);
+            assert_is(&auth, &last);
+            prop_assert_eq!(auth.changes_to(&last), []);
+            // What is not declared stays.
+            let enabled = last.enabled;
+            prop_assert_eq!(auth.changes_to(&Declared { enabled, ..Declared::default() }), []);
+        }
+    }
+}

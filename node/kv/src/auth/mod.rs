@@ -1,0 +1,238 @@
+//! Who exists and what they may do. Readers hold one immutable [`Auth`]; a change makes the next.
+//!
+//! Must not know: passwords, tokens, which call needs which right.
+
+mod declared;
+mod sessions;
+mod types;
+
+pub use declared::{Declared, DeclaredUser};
+pub(super) use sessions::Sessions;
+pub use types::*;
+
+use super::interval_set::IntervalSet;
+use quorate_base::codec::codec;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+#[derive(Debug, Default)]
+pub struct Auth {
+    pub status: AuthStatus,
+    users: BTreeMap<String, Account>,
+    /// Permissions in the order of their first keys.
+    pub roles: BTreeMap<String, Arc<Vec<Permission>>>,
+}
+
+#[derive(Debug)]
+struct Account {
+    user: Arc<User>,
+    rights: OnceLock<Rights>,
+}
+
+/// The permissions of all roles of a user, merged.
+#[derive(Debug, Default)]
+pub(super) struct Rights {
+    pub(super) is_root: bool,
+    pub(super) reads: IntervalSet,
+    pub(super) writes: IntervalSet,
+}
+
+/// The name of a row in the revision log.
+pub(super) enum Row {
+    Status,
+    User(String),
+    Role(String),
+}
+
+codec! {
+    enum Row { 0 = Status, 1 = User(name), 2 = Role(name) }
+}
+
+fn require(holds: bool, error: AuthError) -> Result<(), AuthError> {
+    holds.then_some(()).ok_or(error)
+}
+
+impl Auth {
+    pub fn user(&self, name: &str) -> Result<&User, AuthError> {
+        let account = self.users.get(name).ok_or(AuthError::UserNotFound)?;
+        Ok(&account.user)
+    }
+
+    pub fn user_names(&self) -> Vec<String> {
+        self.users.keys().cloned().collect()
+    }
+
+    pub fn role(&self, name: &str) -> Result<&[Permission], AuthError> {
+        Ok(self.roles.get(name).ok_or(AuthError::RoleNotFound)?)
+    }
+
+    /// Refuses credentials that a change has made void.
+    pub(super) fn rights(&self, credentials: &Credentials) -> Result<&Rights, AuthError> {
+        let account = self.users.get(&*credentials.user);
+        if let Some(revision) = credentials.revision {
+            let is_valid =
+                account.is_some_and(|it| revision >= it.user.since.max(self.status.since));
+            require(is_valid, AuthError::InvalidToken)?;
+        }
+        let Account { user, rights } = account.ok_or(AuthError::Denied)?;
+        Ok(rights.get_or_init(|| {
+            let mut rights = Rights {
+                is_root: user.roles.contains(ROOT),
+                ..Rights::default()
+            };
+            for permission in user.roles.iter().flat_map(|role| self.role(role)).flatten() {
+                if permission.reads {
+                    rights.reads.add(&permission.interval);
+                }
+                if permission.writes {
+                    rights.writes.add(&permission.interval);
+                }
+            }
+            rights
+        }))
+    }
+
+    pub(super) fn set_user(&mut self, name: &str, user: Option<Arc<User>>) -> Row {
+        match user {
+            Some(user) => self.users.insert(
+                name.to_owned(),
+                Account {
+                    user,
+                    rights: OnceLock::new(),
+                },
+            ),
+            None => self.users.remove(name),
+        };
+        Row::User(name.to_owned())
+    }
+
+    pub(super) fn set_role(&mut self, name: &str, role: Option<Vec<Permission>>) -> Row {
+        match role {
+            Some(role) => self.roles.insert(name.to_owned(), Arc::new(role)),
+            None => self.roles.remove(name),
+        };
+        Row::Role(name.to_owned())
+    }
+
+    /// What a command makes of this, and the rows that differ beside the status.
+    pub(super) fn changed(&self, op: &AuthOp) -> Result<(Self, Vec<Row>), AuthError> {
+        let locks_root_out = match op {
+            AuthOp::DeleteUser { user: name } | AuthOp::DeleteRole { role: name } => name == ROOT,
+            AuthOp::RevokeRole { user, role } => user == ROOT && role == ROOT,
+            _ => false,
+        };
+        require(
+            !(locks_root_out && self.status.enabled),
+            AuthError::InvalidChange,
+        )?;
+        // Without the merged rights.
+        let mut next = Self {
+            status: self.status,
+            users: BTreeMap::new(),
+            roles: self.roles.clone(),
+        };
+        for (name, account) in &self.users {
+            next.set_user(name, Some(Arc::clone(&account.user)));
+        }
+        let rows = next.apply(op)?;
+        next.status.revision += u64::from(!rows.is_empty());
+        Ok((next, rows))
+    }
+
+    fn apply(&mut self, op: &AuthOp) -> Result<Vec<Row>, AuthError> {
+        let since = self.status.revision + 1;
+        let row = match op {
+            AuthOp::Enable => {
+                let root = self.user(ROOT).or(Err(AuthError::RootUserMissing))?;
+                require(root.roles.contains(ROOT), AuthError::RootRoleMissing)?;
+                self.status.enabled = true;
+                return Ok(Vec::new());
+            }
+            AuthOp::Disable => {
+                if self.status.enabled {
+                    self.status = AuthStatus {
+                        enabled: false,
+                        revision: since,
+                        since,
+                    };
+                }
+                return Ok(Vec::new());
+            }
+            AuthOp::AddUser { user, hash } => {
+                require(!user.is_empty(), AuthError::UserNameEmpty)?;
+                require(self.user(user).is_err(), AuthError::UserExists)?;
+                let (hash, roles) = (hash.clone(), BTreeSet::new());
+                self.set_user(user, Some(Arc::new(User { hash, since, roles })))
+            }
+            AuthOp::DeleteUser { user } => {
+                self.user(user)?;
+                self.set_user(user, None)
+            }
+            AuthOp::SetPassword { user, hash } => self.edit_user(user, |user| {
+                (user.hash, user.since) = (user.hash.as_ref().and(Some(hash.clone())), since);
+            })?,
+            AuthOp::GrantRole { user, role } => {
+                if self.user(user)?.roles.contains(role) {
+                    return Ok(Vec::new());
+                }
+                require(
+                    role == ROOT || self.role(role).is_ok(),
+                    AuthError::RoleNotFound,
+                )?;
+                self.edit_user(user, |user| _ = user.roles.insert(role.clone()))?
+            }
+            AuthOp::RevokeRole { user, role } => self.revoke_role(user, role)?,
+            AuthOp::AddRole { role } => {
+                require(!role.is_empty(), AuthError::RoleNameEmpty)?;
+                require(self.role(role).is_err(), AuthError::RoleExists)?;
+                self.set_role(role, Some(Vec::new()))
+            }
+            AuthOp::DeleteRole { role } => {
+                self.role(role)?;
+                let (row, users) = (self.set_role(role, None), self.user_names());
+                let holders = users.iter().flat_map(|user| self.revoke_role(user, role));
+                return Ok(holders.chain([row]).collect());
+            }
+            AuthOp::Permit { role, permission } => self.permit(role, permission)?,
+            AuthOp::Forbid { role, interval } => {
+                let mut all = self.role(role)?.to_vec();
+                let at = all.iter().position(|it| it.interval == *interval);
+                all.remove(at.ok_or(AuthError::PermissionNotGranted)?);
+                self.set_role(role, Some(all))
+            }
+        };
+        Ok(vec![row])
+    }
+
+    fn edit_user(&mut self, name: &str, edit: impl FnOnce(&mut User)) -> Result<Row, AuthError> {
+        let mut user = self.user(name)?.clone();
+        edit(&mut user);
+        Ok(self.set_user(name, Some(Arc::new(user))))
+    }
+
+    fn revoke_role(&mut self, user: &str, role: &str) -> Result<Row, AuthError> {
+        require(
+            self.user(user)?.roles.contains(role),
+            AuthError::RoleNotGranted,
+        )?;
+        self.edit_user(user, |user| _ = user.roles.remove(role))
+    }
+
+    fn permit(&mut self, role: &str, permission: &Permission) -> Result<Row, AuthError> {
+        let interval = &permission.interval;
+        let start = interval.start();
+        require(
+            !start.is_empty() && interval.contains(start),
+            AuthError::InvalidChange,
+        )?;
+        let mut all = self.role(role)?.to_vec();
+        match all.iter_mut().find(|it| it.interval == *interval) {
+            Some(same) => *same = permission.clone(),
+            None => all.insert(
+                all.partition_point(|it| it.interval.start() <= start),
+                permission.clone(),
+            ),
+        }
+        Ok(self.set_role(role, Some(all)))
+    }
+}

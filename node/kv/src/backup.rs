@@ -1,0 +1,131 @@
+//! The state on its way into a file, and a state that is made of another store's.
+
+use super::auth::{AuthStatus, Permission, Row, User};
+use super::error::{Error, Fatal};
+use super::leases::Lease;
+use super::reader::Reader;
+use super::types::{KeyValue, LeaseId};
+use quorate_base::codec::{Codec, encoded};
+use quorate_base::env::Disk;
+use quorate_raft::{LogIndex, SnapshotMeta};
+use quorate_storage::archive::Archive;
+use quorate_storage::revision_log::{
+    self, AppliedMark, MetaKind, Options, Record, RevisionLog, Snapshotter,
+};
+use std::sync::Arc;
+
+/// What an import holds in memory before it writes.
+const BATCH_BYTES: u64 = 8 << 20;
+
+/// A snapshot that is to hold all that was applied when it was asked for.
+pub struct Backup {
+    snapshotter: Snapshotter,
+    at_least: LogIndex,
+}
+
+impl Reader {
+    pub fn backup(&self) -> Backup {
+        let snapshotter = self.shared.log.snapshotter();
+        let at_least = snapshotter.newest_mark().applied.index;
+        Backup {
+            snapshotter,
+            at_least,
+        }
+    }
+}
+
+impl Backup {
+    /// Only what is durable goes into a snapshot.
+    pub fn is_ready(&self) -> bool {
+        self.snapshotter.mark().applied.index >= self.at_least
+    }
+
+    /// Copies up to a segment.
+    pub fn take(self) -> Result<Archive, Error> {
+        // It names no position: whoever restores it begins a log of their own.
+        let meta = encoded(&SnapshotMeta::default());
+        Ok(Archive::new(self.snapshotter.take(|_| meta)?))
+    }
+}
+
+/// One part of another store's state.
+pub enum Imported {
+    /// With its place within its revision. Version 0 is a deletion. They come oldest first.
+    Version(KeyValue, u32),
+    Compacted(u64),
+    Lease {
+        id: LeaseId,
+        ttl: u64,
+    },
+    Auth(AuthStatus),
+    User(String, User),
+    Role(String, Vec<Permission>),
+}
+
+/// Writes a new history. When and by whom its revisions were made is not known.
+pub struct Import {
+    log: RevisionLog,
+    mark: AppliedMark,
+}
+
+impl Import {
+    pub fn begin(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<Self, Fatal> {
+        let (log, opened) = RevisionLog::open(disk, dir, options, &mut |_| {})?;
+        Ok(Self {
+            log,
+            mark: opened.mark,
+        })
+    }
+
+    pub fn add(&mut self, imported: Imported) -> Result<(), Fatal> {
+        match imported {
+            Imported::Version(kv, sub) => _ = self.log.append(&record(&kv, sub)),
+            Imported::Compacted(revision) => {
+                _ = self.log.append(&Record::Compaction { revision, made: 0 })
+            }
+            Imported::Lease { id, ttl } => {
+                let lease = Lease {
+                    ttl,
+                    remaining_ms: None,
+                    written: LogIndex(0),
+                };
+                self.row(MetaKind::Lease, &id, &lease);
+            }
+            Imported::Auth(status) => self.row(MetaKind::Auth, &Row::Status, &status),
+            Imported::User(name, user) => self.row(MetaKind::Auth, &Row::User(name), &user),
+            Imported::Role(name, role) => self.row(MetaKind::Auth, &Row::Role(name), &role),
+        }
+        if self.log.tail_bytes() >= BATCH_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    pub fn flush(&mut self) -> Result<(), Fatal> {
+        self.mark.applied.index = self.mark.applied.index.next();
+        self.log.mark(self.mark);
+        Ok(self.log.flush_all()?)
+    }
+
+    fn row(&mut self, kind: MetaKind, name: &impl Codec, row: &impl Codec) {
+        let (key, bytes) = (&encoded(name), &encoded(row));
+        self.log.append(&Record::Meta { kind, key, bytes });
+    }
+}
+
+fn record(kv: &KeyValue, sub: u32) -> Record<'_> {
+    let main = kv.mod_revision.0.cast_unsigned();
+    let (key, mod_rev, made) = (&kv.key, revision_log::Revision { main, sub }, 0);
+    if kv.version == 0 {
+        return Record::Delete { key, mod_rev, made };
+    }
+    Record::Put {
+        key,
+        value: &kv.value,
+        create: kv.create_revision.0.cast_unsigned(),
+        mod_rev,
+        version: kv.version.cast_unsigned(),
+        lease: kv.lease.0,
+        made,
+    }
+}

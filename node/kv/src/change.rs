@@ -1,0 +1,241 @@
+//! One command's writes: all at one main revision, visible to readers together.
+//!
+//! The lock is taken at the first write and kept to the end of a small command. Before IO it is
+//! given back; readers then see the state before the command, because they see nothing above the
+//! published revision.
+
+use super::digest::Digest;
+use super::error::Fatal;
+use super::index::Version;
+use super::provenance::Made;
+use super::range::{self, Found};
+use super::state::{CHUNK_ENTRIES, Shared, State};
+use super::types::{DeleteRange, DeleteRangeResult, Interval, LeaseId, Put};
+use super::walk::{Direction, View, Walk};
+use bytes::Bytes;
+use quorate_base::env::locks::RwLockWriteGuard;
+use quorate_storage::revision_log::{self, Pin, Record, Revision, RevisionLog};
+use std::ops::ControlFlow;
+
+/// What a deletion has ended.
+#[derive(Debug, Default)]
+pub(super) struct Deleted {
+    pub(super) keys: i64,
+    /// What they were, if that is kept.
+    pub(super) before: Vec<Found>,
+}
+
+impl Deleted {
+    /// The answer, for which values are read.
+    pub(super) fn read(self, pin: &Pin) -> Result<DeleteRangeResult, revision_log::Error> {
+        let before = self.before.into_iter().map(|found| found.read(pin));
+        Ok(DeleteRangeResult {
+            deleted: self.keys,
+            prev_kvs: before.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+fn revision(main: i64, sub: u32) -> Revision {
+    Revision {
+        main: main.cast_unsigned(),
+        sub,
+    }
+}
+
+pub(super) struct Change<'a> {
+    shared: &'a Shared,
+    log: &'a mut RevisionLog,
+    digest: &'a mut Digest,
+    lock: Option<RwLockWriteGuard<'a, State>>,
+    start: i64,
+    made: Made,
+    /// The next sub-revision: the number of writes so far.
+    sub: u32,
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn begin(
+        shared: &'a Shared,
+        log: &'a mut RevisionLog,
+        digest: &'a mut Digest,
+        made: Made,
+    ) -> Self {
+        let start = shared.state.read().revision;
+        Self {
+            shared,
+            log,
+            digest,
+            lock: None,
+            start,
+            made,
+            sub: 0,
+        }
+    }
+
+    /// What a response header says now: one more than before once something was written.
+    pub(super) fn revision(&self) -> i64 {
+        self.start + i64::from(self.sub > 0)
+    }
+
+    /// Gives the lock back. Must be called before IO and before reading through `walk`.
+    pub(super) fn release(&mut self) {
+        if let Some(mut state) = self.lock.take() {
+            state.writing = self.sub > 0;
+        }
+    }
+
+    /// Writes a key; the version before, if the key existed.
+    ///
+    /// A missing key under `ignore_value` or `ignore_lease` was refused by the check before.
+    pub(super) fn put(&mut self, put: &Put) -> Result<Option<Version>, Fatal> {
+        let (mut value, mut lease) = (put.value.clone(), put.lease);
+        if put.ignore_value || put.ignore_lease {
+            let (old_value, old_lease) = self.current(&put.key)?;
+            value = if put.ignore_value { old_value } else { value };
+            lease = if put.ignore_lease { old_lease } else { lease };
+        }
+        let (main, sub) = self.next_revision();
+        let (log, digest, made) = (&mut *self.log, &mut *self.digest, self.made.to_bits());
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        let State {
+            index,
+            journal,
+            leases,
+            ..
+        } = &mut **state;
+        leases.attach(&put.key, lease);
+        let before = index.upsert(&put.key, |before| {
+            let (create, version) = match before {
+                Some(before) if !before.is_deletion() => (before.create, before.version + 1),
+                Some(_) | None => (main, 1),
+            };
+            let record = Record::Put {
+                key: &put.key,
+                value: &value,
+                create: create.cast_unsigned(),
+                mod_rev: revision(main, sub),
+                version: version.cast_unsigned(),
+                lease: lease.0,
+                made,
+            };
+            digest.add(&record);
+            let location = log.append(&record);
+            journal.push(main, sub, location);
+            Version {
+                main,
+                create,
+                version,
+                sub,
+                location,
+            }
+        });
+        Ok(before.filter(|version| !version.is_deletion()))
+    }
+
+    /// Deletes all keys of an interval; with what they were, if asked for.
+    pub(super) fn delete(&mut self, delete: &DeleteRange, keeps_before: bool) -> Deleted {
+        let interval = &delete.interval;
+        let mut before = Vec::new();
+        if keeps_before {
+            self.release();
+            Walk::new(interval, View::Own, Direction::Forward).run(self.shared, |key, version| {
+                before.push(Found::new(Bytes::copy_from_slice(key), *version));
+                ControlFlow::Continue(())
+            });
+        }
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        let keys = state.index.count(interval);
+        if keys > 0 {
+            self.end_all(interval, keys);
+        }
+        Deleted {
+            keys: keys.cast_signed(),
+            before,
+        }
+    }
+
+    /// Deletes keys that exist, and lets readers in between.
+    pub(super) fn delete_keys(&mut self, keys: Vec<Bytes>) {
+        for key in keys {
+            self.end_all(&Interval::Key(key), 1);
+            if (self.sub as usize).is_multiple_of(CHUNK_ENTRIES) {
+                self.release();
+            }
+        }
+    }
+
+    /// Has a lease end for readers at the moment at which this change is published.
+    pub(super) fn end_lease(&mut self, id: LeaseId) {
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        state.leases.set(id, None);
+    }
+
+    /// Ends the keys that exist in an interval.
+    fn end_all(&mut self, interval: &Interval, keys: u64) {
+        let (main, sub) = self.next_revision();
+        let (made, mod_rev) = (self.made.to_bits(), revision(main, sub));
+        let end = interval.end();
+        let record = match interval {
+            Interval::Key(key) => Record::Delete { key, mod_rev, made },
+            Interval::From(start) | Interval::Between { start, .. } => Record::DeleteRange {
+                start,
+                end: end.as_deref().unwrap_or_default(),
+                keys,
+                mod_rev,
+                made,
+            },
+        };
+        self.digest.add(&record);
+        let location = self.log.append(&record);
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        state.journal.push(main, sub, location);
+        state.leases.detach(interval);
+        match interval {
+            Interval::Key(key) => {
+                let deletion = Version::deletion(main, sub, location);
+                state.index.upsert(key, |_| deletion);
+            }
+            Interval::From(start) | Interval::Between { start, .. } => {
+                let place = (main, sub);
+                state.index.delete(start, end.as_deref(), place, location);
+            }
+        }
+    }
+
+    fn current(&mut self, key: &Bytes) -> Result<(Bytes, LeaseId), Fatal> {
+        self.release();
+        let pin = self.shared.log.pin();
+        let version = {
+            let state = self.shared.state.read();
+            state
+                .index
+                .get(key)
+                .and_then(|entry| View::Own.of(entry))
+                .copied()
+        };
+        let version = version.expect("the check before execution follows every write of the txn");
+        Ok(range::read(&pin, &version)?)
+    }
+
+    fn next_revision(&mut self) -> (i64, u32) {
+        let sub = self.sub;
+        self.sub = sub
+            .checked_add(1)
+            .expect("a command makes fewer than 2^32 changes");
+        (self.start + 1, sub)
+    }
+
+    /// Shows readers what was written; the revision after.
+    pub(super) fn publish(mut self) -> i64 {
+        let revision = self.revision();
+        if self.sub > 0 {
+            let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+            state.revision = revision;
+            state.made_ms = self.made.unix_ms;
+            state.timeline.note(revision, self.made.unix_ms);
+            state.writing = false;
+        }
+        revision
+    }
+}

@@ -1,0 +1,333 @@
+//! What an entry of the Raft log tells the state machine to do, and its bytes.
+//!
+//! First byte: format version. Then eight bytes for the time, which the leader fills in; who waits,
+//! the operation, and who asked, as the table at the end of this file says.
+
+use super::alarms::Alarm;
+use super::auth::{AuthOp, Credentials, Login};
+use super::error::Error;
+use super::leases::LeaseOp;
+use super::membership::{ClusterInfo, Member};
+use super::types::{
+    Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, LeaseId, Put,
+    PutResult, RangeRequest, Revision, SortOrder, SortTarget, Txn, TxnOp, TxnResult,
+};
+use bytes::Bytes;
+use quorate_base::caller::Caller;
+use quorate_base::codec::{Codec, DEPTH_MAX, DecodeError, Reader, codec};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The newest format this code writes, and all it reads.
+const FORMAT: u8 = 3;
+/// Where the time stands: in one place and of one length, so that it can be filled in later.
+const STAMP: Range<usize> = 1..9;
+/// Nested transactions deeper than this are refused; validation refuses them earlier. etcd has no
+/// such bound, but each level takes from `--max-txn-ops`: with its default this is what remains.
+pub const TXN_DEPTH_MAX: usize = DEPTH_MAX;
+/// The most compares and operations in one command, including nested ones. It bounds the memory
+/// that a small command expands to. It decides the result of applying an entry, so every member
+/// and every version must use the same value.
+pub const TXN_ITEMS_MAX: usize = 1 << 16;
+
+/// Who waits for a command: never used twice within a cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestId {
+    /// The member (or one life of it) that took the request.
+    pub member: u64,
+    pub counter: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Command {
+    /// When its leader proposed it, ms since 1970; 0 until then.
+    pub stamp_ms: u64,
+    pub request: RequestId,
+    pub caller: Caller,
+    /// Written last, and only if there are any.
+    pub credentials: Option<Credentials>,
+    pub op: Op,
+}
+
+/// Fills in when a command is proposed. Copies it only if somebody else holds it.
+pub fn stamp(command: &mut Arc<[u8]>, unix_ms: u64) {
+    if let Some(place) = Arc::make_mut(command).get_mut(STAMP) {
+        place.copy_from_slice(&unix_ms.to_le_bytes());
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Op {
+    /// Nothing; moves the applied index.
+    Noop,
+    Put(Put),
+    DeleteRange(DeleteRange),
+    Txn(Txn),
+    Compact(Compact),
+    Member(MemberOp),
+    /// Announce the version that every member runs at least, as `major.minor`.
+    ClusterVersion(String),
+    Lease(LeaseOp),
+    Auth(AuthOp),
+    Login(Login),
+    Alarm {
+        alarm: Alarm,
+        raised: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compact {
+    /// Versions that are neither newest at this revision nor newer go.
+    pub revision: Revision,
+    /// The caller also waits until the space is free on the member that answers.
+    pub physical: bool,
+}
+
+/// A change of the replicated membership data. `Add`, `Promote` and `Remove` travel as the context
+/// of a Raft membership entry; the others are plain commands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberOp {
+    /// Give the cluster its identity and first members. Once per cluster.
+    Bootstrap {
+        cluster: ClusterInfo,
+        members: Vec<Member>,
+    },
+    /// A new member, not started yet: its name is empty until it publishes itself, unless given.
+    Add(Member),
+    Promote {
+        id: u64,
+    },
+    /// The member is gone for good; its ID never returns.
+    Remove {
+        id: u64,
+    },
+    /// New peer URLs.
+    Update {
+        id: u64,
+        peer_urls: Vec<String>,
+    },
+    /// A started member tells its name and client URLs.
+    Publish {
+        id: u64,
+        name: String,
+        client_urls: Vec<String>,
+    },
+}
+
+/// What a command does, in one word: for counting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpKind {
+    /// Nothing, or something of the cluster's own.
+    Internal,
+    Put,
+    DeleteRange,
+    Txn,
+    Compact,
+    Member,
+    LeaseGrant,
+    LeaseRevoke,
+}
+
+impl Op {
+    pub const fn kind(&self) -> OpKind {
+        match self {
+            Self::Lease(LeaseOp::Grant { .. }) => OpKind::LeaseGrant,
+            Self::Lease(LeaseOp::Revoke(_)) => OpKind::LeaseRevoke,
+            Self::Noop
+            | Self::ClusterVersion(_)
+            | Self::Lease(_)
+            | Self::Auth(_)
+            | Self::Alarm { .. }
+            | Self::Login(_) => OpKind::Internal,
+            Self::Put(_) => OpKind::Put,
+            Self::DeleteRange(_) => OpKind::DeleteRange,
+            Self::Txn(_) => OpKind::Txn,
+            Self::Compact(_) => OpKind::Compact,
+            Self::Member(_) => OpKind::Member,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied {
+    pub kind: OpKind,
+    /// The store's revision after the command: that of the write if it changed something.
+    pub revision: Revision,
+    pub result: Result<Response, Error>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Response {
+    Done,
+    /// By the entry of this index.
+    LoggedIn(u64),
+    Alarm {
+        was_raised: bool,
+    },
+    /// To a grant or a renewal.
+    Lease {
+        id: LeaseId,
+        ttl: u64,
+    },
+    Put(PutResult),
+    DeleteRange(DeleteRangeResult),
+    Txn(TxnResult),
+    /// To a compaction: in force, not yet physical.
+    Compact,
+    /// To a member change: all members after it, by ID.
+    Members(Vec<Member>),
+}
+
+impl Command {
+    /// A command of this member's own that is still to be proposed.
+    pub fn new(request: RequestId, op: Op) -> Self {
+        Self {
+            stamp_ms: 0,
+            request,
+            caller: Caller::NODE,
+            credentials: None,
+            op,
+        }
+    }
+
+    pub fn encode(&self) -> Arc<[u8]> {
+        let mut out = Vec::with_capacity(size_hint(&self.op));
+        let Self {
+            stamp_ms,
+            request,
+            caller,
+            credentials,
+            op,
+        } = self;
+        out.push(FORMAT);
+        stamp_ms.to_le_bytes().write(&mut out);
+        request.write(&mut out);
+        op.write(&mut out);
+        caller.write(&mut out);
+        if let Some(credentials) = credentials {
+            credentials.write(&mut out);
+        }
+        out.into()
+    }
+
+    /// Reads what [`Command::encode`] wrote; byte strings share the input.
+    pub fn decode(input: &Bytes) -> Result<Self, DecodeError> {
+        let mut from = Reader::sharing(input, TXN_ITEMS_MAX);
+        let (stamp_ms, request) = read_header(&mut from)?;
+        Ok(Self {
+            stamp_ms,
+            request,
+            op: from.read()?,
+            caller: from.read()?,
+            credentials: (!from.rest().is_empty())
+                .then(|| from.read_all())
+                .transpose()?,
+        })
+    }
+
+    /// Like [`Command::decode`], for the bytes of a log entry. Values are not copied.
+    pub fn decode_shared(input: &Arc<[u8]>) -> Result<Self, DecodeError> {
+        Self::decode(&Bytes::from_owner(Arc::clone(input)))
+    }
+
+    /// Reads only the request ID, which is readable even if the operation exceeds a limit.
+    pub(super) fn decode_request_id(input: &[u8]) -> Result<RequestId, DecodeError> {
+        read_header(&mut Reader::new(input, 0)).map(|(_, request)| request)
+    }
+}
+
+/// Reads the timestamp and the request ID.
+fn read_header(from: &mut Reader<'_>) -> Result<(u64, RequestId), DecodeError> {
+    from.format("command format", FORMAT)?;
+    Ok((u64::from_le_bytes(from.read()?), from.read()?))
+}
+
+fn size_hint(op: &Op) -> usize {
+    const HEAD: usize = 64;
+    match op {
+        Op::Put(put) => HEAD + put.key.len() + put.value.len(),
+        Op::Txn(txn) => HEAD * (1 + txn.compare.len() + txn.success.len() + txn.failure.len()),
+        _ => HEAD,
+    }
+}
+
+codec! {
+    struct RequestId { member, counter }
+
+    enum Op {
+        0 = Noop,
+        1 = Put(put),
+        2 = DeleteRange(delete),
+        3 = Txn(txn),
+        4 = Compact(compact),
+        5 = Member(op),
+        6 = ClusterVersion(version),
+        7 = Lease(op),
+        8 = Auth(op),
+        9 = Login(login),
+        10 = Alarm { alarm, raised },
+    }
+
+    struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }
+    struct DeleteRange { interval, prev_kv }
+    struct Txn { compare, success, failure }
+    struct Compact { revision, physical }
+
+    enum TxnOp {
+        0 = Empty,
+        1 = Range(range),
+        2 = Put(put),
+        3 = DeleteRange(delete),
+        4 = Txn(txn),
+    }
+
+    struct RangeRequest {
+        interval,
+        limit,
+        revision,
+        sort_order,
+        sort_target,
+        serializable,
+        keys_only,
+        count_only,
+        min_mod_revision,
+        max_mod_revision,
+        min_create_revision,
+        max_create_revision,
+    }
+
+    enum SortOrder { 0 = None, 1 = Ascend, 2 = Descend, 255 = Unknown }
+    enum SortTarget { 0 = Key, 1 = Version, 2 = Create, 3 = Mod, 4 = Value, 255 = Unknown }
+
+    struct Compare { interval, target, result }
+
+    enum CompareTarget {
+        0 = Version(version),
+        1 = Create(revision),
+        2 = Mod(revision),
+        3 = Lease(lease),
+        4 = Unknown,
+        5 = Value(value),
+    }
+
+    enum CompareResult { 0 = Equal, 1 = Greater, 2 = Less, 3 = NotEqual, 255 = Unknown }
+
+    enum Interval {
+        0 = Key(key),
+        1 = From(start),
+        2 = Between { start, end },
+    }
+
+    struct Revision(revision)
+    struct LeaseId(id)
+
+    enum MemberOp {
+        0 = Bootstrap { cluster, members },
+        1 = Add(member),
+        2 = Promote { id },
+        3 = Remove { id },
+        4 = Update { id, peer_urls },
+        5 = Publish { id, name, client_urls },
+    }
+}

@@ -1,0 +1,228 @@
+//! The history as events, in the order in which they happened. Applying makes none: they are read
+//! from the revision log by whoever wants them.
+//!
+//! Must not know: who watches, streams.
+
+use super::error::Error;
+use super::index::Want;
+use super::journal::Written;
+use super::range::Found;
+use super::reader::Reader;
+use super::state::{CHUNK_ENTRIES, Shared, State};
+use super::types::{Interval, KeyValue, LeaseId, Revision};
+use bytes::Bytes;
+use quorate_storage::revision_log::{Pin, Record};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// A key was written or deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// What it has become. Of a deleted key only `key` and `mod_revision` are set.
+    pub kv: KeyValue,
+    /// What it was one revision earlier, if that was asked for and is not compacted.
+    pub prev_kv: Option<KeyValue>,
+}
+
+impl Event {
+    fn deletion(key: Bytes, revision: i64) -> Self {
+        let kv = KeyValue {
+            key,
+            mod_revision: Revision(revision),
+            ..KeyValue::default()
+        };
+        Self { kv, prev_kv: None }
+    }
+
+    /// Whether the key was deleted.
+    pub fn is_deletion(&self) -> bool {
+        self.kv.version == 0
+    }
+
+    /// About how much memory it takes.
+    pub fn bytes(&self) -> usize {
+        let pairs = [&self.kv].into_iter().chain(&self.prev_kv);
+        size_of::<Self>() + pairs.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>()
+    }
+}
+
+/// What one record of the history says.
+pub enum Write {
+    Key(Event),
+    /// [`Cursor::expand`] makes events of it.
+    Range(RangeDeletion),
+}
+
+pub struct RangeDeletion {
+    pub interval: Interval,
+    pub keys: u64,
+    sub: u32,
+}
+
+/// A position in the history. While it lives, no compaction takes away what follows it.
+pub struct Cursor {
+    shared: Arc<Shared>,
+    /// The revision that was read last.
+    revision: i64,
+    /// Nothing is pruned that can be read at this revision.
+    pinned: i64,
+}
+
+impl Reader {
+    /// A cursor whose first revision is `from`.
+    pub fn cursor(&self, from: Revision) -> Result<Cursor, Error> {
+        let state = self.shared.state.read();
+        if from.0 < state.compacted {
+            let compacted = Revision(state.compacted);
+            return Err(Error::Compacted { compacted });
+        }
+        Ok(self.cursor_after(&state, from.0 - 1))
+    }
+
+    /// A cursor behind everything that has happened.
+    pub fn cursor_at_end(&self) -> Cursor {
+        let state = self.shared.state.read();
+        self.cursor_after(&state, state.revision)
+    }
+
+    fn cursor_after(&self, state: &State, revision: i64) -> Cursor {
+        let (shared, pinned) = (Arc::clone(&self.shared), revision.max(state.compacted));
+        shared.add_pin(pinned);
+        Cursor {
+            shared,
+            revision,
+            pinned,
+        }
+    }
+}
+
+impl Cursor {
+    pub fn revision(&self) -> Revision {
+        Revision(self.revision)
+    }
+
+    /// Steps over the revisions up to `last` that do not touch `key`.
+    pub fn skip_to(&mut self, key: &[u8], last: Revision) {
+        let state = self.shared.state.read();
+        let next = state
+            .index
+            .get(key)
+            .and_then(|entry| entry.since(self.revision + 1).next());
+        let untouched = next.map_or(last.0, |version| version.main - 1);
+        self.revision = untouched.min(last.0).min(state.revision).max(self.revision);
+    }
+
+    /// Moves to the next revision and returns its writes; `None` when there is none yet.
+    pub fn advance(&mut self) -> Result<Option<Vec<Write>>, Error> {
+        let (pin, main) = (self.shared.log.pin(), self.revision + 1);
+        let mut writes = Vec::new();
+        loop {
+            let state = self.shared.state.read();
+            if main > state.revision {
+                return Ok(None);
+            }
+            let chunk = state.journal.since(main, writes.len() as u32);
+            let chunk = chunk.take_while(|written| written.main == main);
+            let chunk: Vec<Written> = chunk.take(CHUNK_ENTRIES).copied().collect();
+            drop(state);
+            for written in &chunk {
+                writes.push(read(&pin, written)?);
+            }
+            if chunk.len() < CHUNK_ENTRIES {
+                self.revision = main;
+                return Ok(Some(writes));
+            }
+        }
+    }
+
+    /// The events of a deletion of the present revision, as far as they lie in `wanted`.
+    pub fn expand(&self, deletion: &RangeDeletion, wanted: &Interval) -> Vec<Event> {
+        let (mut events, place) = (Vec::new(), (self.revision, deletion.sub));
+        let mut next = Some(deletion.interval.start().max(wanted.start()).to_vec());
+        while let Some(from) = next.take() {
+            let mut left = CHUNK_ENTRIES;
+            self.shared
+                .state
+                .read()
+                .index
+                .visit(&from, Want::Stale, |entry| {
+                    let key = entry.key();
+                    let is_inside = wanted.contains(key) && deletion.interval.contains(key);
+                    if !is_inside || left == 0 {
+                        next = is_inside.then(|| key.to_vec());
+                        return ControlFlow::Break(());
+                    }
+                    left -= 1;
+                    let mut places = entry.since(self.revision).map(|it| (it.main, it.sub));
+                    if places.find(|other| *other >= place) == Some(place) {
+                        events.push(Event::deletion(Bytes::copy_from_slice(key), self.revision));
+                    }
+                    ControlFlow::Continue(())
+                });
+        }
+        events
+    }
+
+    /// Looks up what the key was before an event of the present revision.
+    pub fn add_previous(&self, event: &mut Event) -> Result<(), Error> {
+        if event.kv.create_revision.0 == self.revision || self.revision <= self.pinned {
+            return Ok(());
+        }
+        let (pin, key) = (self.shared.log.pin(), &event.kv.key);
+        let state = self.shared.state.read();
+        let before = state
+            .index
+            .get(key)
+            .and_then(|entry| entry.at(self.revision - 1).copied());
+        drop(state);
+        let found = before.map(|version| Found::new(key.clone(), version).read(&pin));
+        event.prev_kv = found.transpose()?;
+        Ok(())
+    }
+
+    /// Lets compaction have what was read.
+    pub fn release(&mut self) {
+        if self.revision > self.pinned {
+            self.shared.add_pin(self.revision);
+            self.shared
+                .remove_pin(std::mem::replace(&mut self.pinned, self.revision));
+        }
+    }
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        self.shared.remove_pin(self.pinned);
+    }
+}
+
+fn read(pin: &Pin, written: &Written) -> Result<Write, Error> {
+    let stored = pin.read(written.location)?;
+    Ok(match stored.record() {
+        Record::Put {
+            create,
+            version,
+            lease,
+            ..
+        } => Write::Key(Event {
+            kv: KeyValue {
+                key: stored.key(),
+                create_revision: Revision(create.cast_signed()),
+                mod_revision: Revision(written.main),
+                version: version.cast_signed(),
+                value: stored.value(),
+                lease: LeaseId(lease),
+            },
+            prev_kv: None,
+        }),
+        Record::Delete { .. } => Write::Key(Event::deletion(stored.key(), written.main)),
+        Record::DeleteRange {
+            start, end, keys, ..
+        } => Write::Range(RangeDeletion {
+            interval: Interval::of_record(start, end),
+            keys,
+            sub: written.sub,
+        }),
+        other => panic!("at {} stands {other:?}", written.location),
+    })
+}

@@ -1,0 +1,80 @@
+//! What has become of a key: every version that is still there, with when and by whom.
+//!
+//! Values are read one at a time and not kept, so that a long history of large values costs little
+//! memory. Must not know: how times are given.
+
+use super::error::Error;
+use super::index::{Version, kept};
+use super::provenance::Made;
+use super::reader::Reader;
+use super::rebuild::FIRST_REVISION;
+use super::types::Revision;
+use quorate_base::caller::Caller;
+use quorate_storage::revision_log::Record;
+
+/// Changes told at once: so many are collected in one hold of the lock.
+pub const CHANGES_MAX: usize = 10_000;
+
+/// One change of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    /// The revision that it made.
+    pub revision: Revision,
+    /// When, ms since 1970.
+    pub unix_ms: u64,
+    /// By whom; [`Caller::UNKNOWN`] where that was not noted.
+    pub author: Caller,
+    /// Puts since the key was created, counting this one; 0 for a deletion.
+    pub version: i64,
+    /// Length of the value that was written.
+    pub value_bytes: u64,
+}
+
+impl Reader {
+    /// The newest revision made before the second that this moment is in.
+    pub fn revision_at(&self, unix_ms: u64) -> Revision {
+        let before = self.shared.state.read().timeline.before(unix_ms);
+        Revision(before.unwrap_or(FIRST_REVISION))
+    }
+
+    /// The last changes of a key, the newest first; at most `limit`, never more than
+    /// [`CHANGES_MAX`], and none that a compaction has made unreadable.
+    pub fn history(&self, key: &[u8], limit: usize) -> Result<Vec<KeyChange>, Error> {
+        let pin = self.shared.log.pin();
+        let newest: Vec<Version> = {
+            let state = self.shared.state.read();
+            let entry = state.index.get(key);
+            let newest = entry.into_iter().flat_map(|entry| entry.versions().rev());
+            let visible = newest.skip_while(|version| version.main > state.revision);
+            let mut next = None;
+            // What is older than a version that is gone is gone as well.
+            let readable = visible.take_while(|version| {
+                let next = next.replace(version.main);
+                kept(version, next, state.compacted)
+            });
+            let found = |version: &Version| Version {
+                location: state.index.location(version),
+                ..*version
+            };
+            readable.take(limit.min(CHANGES_MAX)).map(found).collect()
+        };
+        let changes = newest.into_iter().map(|version| {
+            let stored = pin.read(version.location)?;
+            let (made, value_bytes) = match stored.record() {
+                Record::Put { made, value, .. } => (made, value.len() as u64),
+                Record::Delete { made, .. } | Record::DeleteRange { made, .. } => (made, 0),
+                other => panic!("at {} stands {other:?}", version.location),
+            };
+            let Made { unix_ms, author } = Made::from_bits(made);
+            let author = self.shared.authors.read().get(author).cloned();
+            Ok(KeyChange {
+                revision: Revision(version.main),
+                unix_ms,
+                author: author.unwrap_or(Caller::UNKNOWN),
+                version: version.version,
+                value_bytes,
+            })
+        });
+        changes.collect()
+    }
+}

@@ -1,0 +1,388 @@
+//! The key index: every key in order, with all its versions that are not compacted away.
+//!
+//! Values live in the revision log; a version here says where. The newest version of a key stands
+//! inline, older ones in a list that most keys do not have. The tree (`tree`) counts living keys
+//! per subtree, so that seeking, counting and deleting an interval at the newest revision cost
+//! O(log n). A deleted interval has one record in the log, whatever was in it.
+//!
+//! Assumes versions of a key arrive in growing order. Must not know: locks, requests, disks.
+
+mod tree;
+
+#[cfg(test)]
+mod tests;
+
+use super::types::Interval;
+use quorate_storage::revision_log::Location;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use tree::Tree;
+pub use tree::{Piece, Survey, Want};
+
+/// One version of a key. 40 bytes: there may be very many.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Version {
+    pub main: i64,
+    /// Revision of the put that (re-)created the key; 0 for a deletion.
+    pub create: i64,
+    /// Puts since the creation; 0 marks a deletion.
+    pub version: i64,
+    pub sub: u32,
+    pub location: Location,
+}
+
+impl Version {
+    /// The end of a key.
+    pub fn deletion(main: i64, sub: u32, location: Location) -> Self {
+        Self {
+            main,
+            create: 0,
+            version: 0,
+            sub,
+            location,
+        }
+    }
+
+    pub fn is_deletion(&self) -> bool {
+        self.version == 0
+    }
+}
+
+/// A key as the tree keeps it.
+#[derive(Debug)]
+struct Versions {
+    key: Box<[u8]>,
+    latest: Version,
+    /// Versions before `latest`, oldest first. Boxed: most keys have none, and 8 bytes are less
+    /// than 24.
+    #[expect(
+        clippy::box_collection,
+        reason = "8 bytes in a million keys instead of 24"
+    )]
+    older: Option<Box<Vec<Version>>>,
+}
+
+/// A key with its versions.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    versions: &'a Versions,
+    /// Ended the key after its latest version, and is not written there yet.
+    deletion: Option<&'a Version>,
+}
+
+impl<'a> Entry<'a> {
+    fn new(versions: &'a Versions, deletion: Option<&'a Version>) -> Self {
+        let deletion = deletion.filter(|_| versions.is_alive());
+        Self { versions, deletion }
+    }
+
+    /// The key.
+    #[must_use]
+    pub fn key(self) -> &'a [u8] {
+        &self.versions.key
+    }
+
+    /// The newest version, be it a deletion.
+    #[must_use]
+    pub fn latest(self) -> &'a Version {
+        self.deletion.unwrap_or(&self.versions.latest)
+    }
+
+    /// Whether the key exists now.
+    #[must_use]
+    pub fn is_alive(self) -> bool {
+        !self.latest().is_deletion()
+    }
+
+    /// The version in force at main revision `revision`, unless the key did not exist then.
+    #[must_use]
+    pub fn at(self, revision: i64) -> Option<&'a Version> {
+        let found = if self.latest().main <= revision {
+            Some(self.latest())
+        } else if self.versions.latest.main <= revision {
+            Some(&self.versions.latest)
+        } else {
+            let older = self.versions.older();
+            older
+                .partition_point(|v| v.main <= revision)
+                .checked_sub(1)
+                .map(|last| &older[last])
+        };
+        found.filter(|version| !version.is_deletion())
+    }
+
+    /// All versions, oldest first.
+    pub fn versions(self) -> impl DoubleEndedIterator<Item = &'a Version> {
+        let stored = self.versions.older().iter().chain([&self.versions.latest]);
+        stored.chain(self.deletion)
+    }
+
+    /// The versions of main revision `revision` and later, oldest first.
+    pub fn since(self, revision: i64) -> impl Iterator<Item = &'a Version> {
+        let earlier = self.versions.older().partition_point(|v| v.main < revision);
+        self.versions()
+            .skip(earlier)
+            .skip_while(move |v| v.main < revision)
+    }
+
+    /// Bytes that a compaction at `revision` keeps only to name the keys of a deleted interval.
+    pub fn spared_bytes(self, revision: i64) -> u64 {
+        let next = self.since(revision).next();
+        let is_spared =
+            next.is_some_and(|it| it.main == revision && it.location == Location::SHARED);
+        let spared = self.at(revision - 1).filter(|_| is_spared);
+        spared.map_or(0, |version| version.location.disk_bytes().into())
+    }
+
+    /// Whether a compaction at `revision` removes something.
+    #[must_use]
+    pub fn is_prunable(self, revision: i64) -> bool {
+        // What comes first decides: if it stays, it is in force at `revision` or later than it.
+        let mut versions = self.versions();
+        let first = versions.next();
+        first.is_some_and(|first| !is_needed(first, versions.next(), revision))
+    }
+}
+
+impl Versions {
+    fn new(key: &[u8], latest: Version) -> Self {
+        Self {
+            key: key.into(),
+            latest,
+            older: None,
+        }
+    }
+
+    fn is_alive(&self) -> bool {
+        !self.latest.is_deletion()
+    }
+
+    fn older(&self) -> &[Version] {
+        self.older.as_deref().map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a compaction at a later revision would find something to remove.
+    fn is_stale(&self) -> bool {
+        self.older.is_some() || self.latest.is_deletion()
+    }
+
+    fn push(&mut self, version: Version) {
+        let last = (self.latest.main, self.latest.sub);
+        assert!(
+            last < (version.main, version.sub),
+            "version {}/{} of a key follows {}/{}",
+            version.main,
+            version.sub,
+            last.0,
+            last.1
+        );
+        // Many keys are changed once and deleted, or deleted at once: no room beyond that yet.
+        self.older
+            .get_or_insert_with(|| Box::new(Vec::with_capacity(1)))
+            .push(self.latest);
+        self.latest = version;
+    }
+
+    /// Ends the key, if it lives.
+    fn delete(&mut self, deletion: &Version) {
+        if self.is_alive() {
+            self.push(*deletion);
+        }
+    }
+
+    fn find_mut(&mut self, main: i64, sub: u32) -> Option<&mut Version> {
+        if (self.latest.main, self.latest.sub) == (main, sub) {
+            return Some(&mut self.latest);
+        }
+        let older = self.older.as_deref_mut()?;
+        let at = older
+            .binary_search_by_key(&(main, sub), |v| (v.main, v.sub))
+            .ok()?;
+        older.get_mut(at)
+    }
+
+    /// Removes what a compaction at `revision` does not keep; true if nothing is left.
+    fn prune(&mut self, revision: i64, removed: &mut impl FnMut(&Version)) -> bool {
+        let latest = self.latest;
+        if let Some(older) = self.older.as_deref_mut() {
+            // `retain` hands the versions over in order; the one behind each decides.
+            let next: Vec<Version> = older.iter().skip(1).copied().chain([latest]).collect();
+            let mut next = next.iter();
+            older.retain(|version| {
+                let keep = is_needed(version, next.next(), revision);
+                if !keep {
+                    removed(version);
+                }
+                keep
+            });
+            if older.is_empty() {
+                self.older = None;
+            } else if older.len() * 2 < older.capacity() {
+                older.shrink_to_fit();
+            }
+        }
+        // A deletion below the compaction is the newest of its key only if nothing follows it.
+        let empty = self.older.is_none() && !is_needed(&latest, None, revision);
+        if empty {
+            removed(&latest);
+        }
+        empty
+    }
+}
+
+/// Whether a compaction at `compacted` keeps a version that is followed by one at `next`.
+///
+/// Everything at `compacted` or later stays, so that reads and watches from there see all of it,
+/// a deletion at exactly that revision included. Of what is older, only a version that is still
+/// in force at `compacted` stays.
+pub fn kept(version: &Version, next: Option<i64>, compacted: i64) -> bool {
+    version.main >= compacted || !version.is_deletion() && next.is_none_or(|next| next > compacted)
+}
+
+/// Whether a compaction leaves a version in the index: one that is [`kept`], and what a deletion of
+/// its whole interval has ended at just that revision. The record of that does not name its keys.
+fn is_needed(version: &Version, next: Option<&Version>, compacted: i64) -> bool {
+    kept(version, next.map(|next| next.main), compacted)
+        || next.is_some_and(|next| next.main == compacted && next.location == Location::SHARED)
+}
+
+#[derive(Debug, Default)]
+pub struct Index {
+    tree: Tree,
+    /// Deletions of whole intervals that are not compacted away, by main revision and place in it:
+    /// where their records lie.
+    deletions: BTreeMap<(i64, u32), Location>,
+}
+
+impl Index {
+    /// Keys that exist now.
+    pub fn live(&self) -> u64 {
+        self.tree.live() as u64
+    }
+
+    /// The entry of `key`.
+    pub fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.tree.get(key)
+    }
+
+    /// Adds a version of `key` that `make` makes from what there is; the version before.
+    ///
+    /// # Panics
+    /// If it is not newer than all others of the key: the writer has lost count of revisions.
+    pub fn upsert(
+        &mut self,
+        key: &[u8],
+        make: impl FnOnce(Option<&Version>) -> Version,
+    ) -> Option<Version> {
+        self.tree.upsert(key, make)
+    }
+
+    /// Ends all keys that exist, from `start` on and before `end`. The record at `location` says so
+    /// for all of them.
+    pub fn delete(
+        &mut self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        (main, sub): (i64, u32),
+        location: Location,
+    ) {
+        let deletion = Version::deletion(main, sub, Location::SHARED);
+        self.tree.delete(start, end, &deletion);
+        self.deletions.insert((main, sub), location);
+    }
+
+    /// Where the record of a version lies.
+    pub fn location(&self, version: &Version) -> Location {
+        let deletion = self.deletions.get(&(version.main, version.sub));
+        deletion.copied().unwrap_or(version.location)
+    }
+
+    /// Removes what a compaction at `revision` does not keep of `key`, and tells where it lay.
+    pub fn prune(&mut self, key: &[u8], revision: i64, removed: &mut Vec<Location>) {
+        self.tree.edit(key, |versions| {
+            versions.prune(revision, &mut |version| removed.push(version.location))
+        });
+    }
+
+    /// Forgets deletions of intervals once [`Index::prune`] has seen to all keys, and tells where
+    /// their records lay.
+    pub fn prune_deletions(&mut self, revision: i64) -> impl Iterator<Item = Location> + use<> {
+        let kept = self.deletions.split_off(&(revision, 0));
+        std::mem::replace(&mut self.deletions, kept).into_values()
+    }
+
+    /// Whether this version of `key`, or the deletion of an interval that begins with it, is still
+    /// here.
+    pub fn holds(&self, key: &[u8], main: i64, sub: u32) -> bool {
+        let is_it = |version: &Version| (version.main, version.sub) == (main, sub);
+        self.deletions.contains_key(&(main, sub))
+            || self.get(key).is_some_and(|entry| {
+                let latest = is_it(&entry.versions.latest);
+                let older = entry.versions.older();
+                latest
+                    || older
+                        .binary_search_by_key(&(main, sub), |v| (v.main, v.sub))
+                        .is_ok()
+            })
+    }
+
+    /// Notes that the record of a version has moved; false if that version is gone.
+    pub fn relocate(&mut self, key: &[u8], main: i64, sub: u32, location: Location) -> bool {
+        if let Some(deletion) = self.deletions.get_mut(&(main, sub)) {
+            *deletion = location;
+            return true;
+        }
+        let mut found = false;
+        self.tree.edit(key, |versions| {
+            if let Some(version) = versions.find_mut(main, sub) {
+                version.location = location;
+                found = true;
+            }
+            false
+        });
+        found
+    }
+
+    /// Hands the entries at or after `from` to `visit` in order, until it breaks. With a `want`,
+    /// subtrees without such entries are skipped; single others may still come.
+    pub fn visit(
+        &self,
+        from: &[u8],
+        want: Want,
+        mut visit: impl FnMut(Entry<'_>) -> ControlFlow<()>,
+    ) {
+        // Whether it ended early, the visitor knows.
+        let _ = self.tree.visit(from, want, &mut visit);
+    }
+
+    /// As [`Index::visit`], backwards from the last entry before `before` (none: from the end).
+    pub fn visit_back(
+        &self,
+        before: Option<&[u8]>,
+        want: Want,
+        mut visit: impl FnMut(Entry<'_>) -> ControlFlow<()>,
+    ) {
+        let _ = self.tree.visit_back(before, want, &mut visit);
+    }
+
+    /// Hands over the keys of an interval in order, until `take` breaks.
+    pub fn survey(
+        &self,
+        survey: Survey<'_>,
+        mut take: impl FnMut(Piece<'_>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        self.tree.survey(survey, &mut take)
+    }
+
+    pub fn count(&self, interval: &Interval) -> u64 {
+        match interval {
+            Interval::Key(key) => self.get(key).is_some_and(Entry::is_alive).into(),
+            Interval::From(start) => (self.tree.live() - self.tree.live_before(start)) as u64,
+            Interval::Between { start, end } => {
+                self.tree
+                    .live_before(end)
+                    .saturating_sub(self.tree.live_before(start)) as u64
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What another member may ask to be proposed: checked before it reaches the log, because every
+//! member must be able to apply what is there.
+//!
+//! Must not know: who sends, how it travels.
+
+use super::command::{Command, MemberOp, Op};
+use super::leases::LeaseOp;
+use super::quota::cost;
+use quorate_base::codec::DecodeError;
+use std::sync::Arc;
+
+/// Why a command of another member is not proposed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Inadmissible {
+    /// This version cannot read it, so others might not either.
+    #[error("it cannot be read: {0}")]
+    Unreadable(#[from] DecodeError),
+    #[error("it has {bytes} bytes, and the limit is {bytes_max}")]
+    TooLarge { bytes: usize, bytes_max: usize },
+    /// A change of the membership travels as a call, which the leader checks.
+    #[error("it changes the membership, which only the leader may propose")]
+    Membership,
+    #[error("it says what remains of leases, which only the leader knows")]
+    Checkpoint,
+    /// A member publishes its own name and addresses only.
+    #[error("it publishes the name of member {0:x}")]
+    Impostor(u64),
+}
+
+/// Checks a command that member `from` wants proposed, and says what it may add to the store, in
+/// bytes.
+pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, Inadmissible> {
+    let bytes = command.len();
+    if bytes > bytes_max {
+        return Err(Inadmissible::TooLarge { bytes, bytes_max });
+    }
+    let op = Command::decode_shared(command)?.op;
+    match &op {
+        Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
+        Op::Noop
+        | Op::Lease(_)
+        | Op::Auth(_)
+        | Op::Alarm { .. }
+        | Op::Login(_)
+        | Op::Put(_)
+        | Op::DeleteRange(_)
+        | Op::Txn(_)
+        | Op::Compact(_)
+        | Op::ClusterVersion(_) => Ok(cost(&op)),
+        Op::Member(MemberOp::Publish { id, .. }) if *id == from => Ok(cost(&op)),
+        Op::Member(MemberOp::Publish { id, .. }) => Err(Inadmissible::Impostor(*id)),
+        Op::Member(
+            MemberOp::Bootstrap { .. }
+            | MemberOp::Add(_)
+            | MemberOp::Promote { .. }
+            | MemberOp::Remove { .. }
+            | MemberOp::Update { .. },
+        ) => Err(Inadmissible::Membership),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Put, RequestId};
+
+    fn command(op: Op) -> Arc<[u8]> {
+        let request = RequestId {
+            member: 7,
+            counter: 1,
+        };
+        Command::new(request, op).encode()
+    }
+
+    fn put() -> Arc<[u8]> {
+        command(Op::Put(Put {
+            key: "key".into(),
+            value: "value".into(),
+            ..Put::default()
+        }))
+    }
+
+    #[test]
+    fn requests_of_clients_and_a_members_own_name_are_admitted() {
+        assert_eq!(admit(&put(), 3, 1000), Ok(256 + 3 + 5));
+        let publish = |id| {
+            command(Op::Member(MemberOp::Publish {
+                id,
+                name: "m".to_owned(),
+                client_urls: Vec::new(),
+            }))
+        };
+        assert_eq!(admit(&publish(3), 3, 1000), Ok(0));
+        let other = admit(&publish(4), 3, 1000);
+        assert_eq!(other, Err(Inadmissible::Impostor(4)));
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_too_large_or_changes_the_membership_is_not() {
+        let whole = put();
+        for len in 0..whole.len() {
+            let cut: Arc<[u8]> = whole[..len].into();
+            let refused = admit(&cut, 3, 1000);
+            assert!(matches!(refused, Err(Inadmissible::Unreadable(_))), "{len}");
+        }
+        let bytes = whole.len();
+        let refused = admit(&whole, 3, bytes - 1);
+        let bytes_max = bytes - 1;
+        assert_eq!(refused, Err(Inadmissible::TooLarge { bytes, bytes_max }));
+        for op in [MemberOp::Remove { id: 3 }, MemberOp::Promote { id: 3 }] {
+            let refused = admit(&command(Op::Member(op)), 3, 1000);
+            assert_eq!(refused, Err(Inadmissible::Membership));
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! When each revision was made, and by whom.
+//!
+//! Every record of the history carries both in eight bytes: the time, and an author by number. The
+//! time is that of the leader that proposed the command, and never before that of the revision
+//! before, so it grows with the revisions and is the same on every member. An author is written
+//! down once, with the first thing that it does.
+//! Must not know: clocks.
+//! Caveat: a leader whose clock was far ahead leaves its time to all revisions until others have
+//! caught up with it.
+
+use bytes::Bytes;
+use quorate_base::caller::Caller;
+use quorate_base::codec::{Codec, DecodeError, Reader};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Bits of a packed [`Made`] that name the author. The other 48 last for some thousand years.
+const AUTHOR_BITS: u32 = u16::BITS;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Made {
+    pub(super) unix_ms: u64,
+    /// 0 is nobody known.
+    pub(super) author: u16,
+}
+
+impl Made {
+    /// As records carry it.
+    pub(super) const fn to_bits(self) -> u64 {
+        self.unix_ms << AUTHOR_BITS | self.author as u64
+    }
+
+    pub(super) const fn from_bits(bits: u64) -> Self {
+        Self {
+            unix_ms: bits >> AUTHOR_BITS,
+            author: bits as u16,
+        }
+    }
+}
+
+/// All who have ever changed something, by number from 1.
+#[derive(Debug, Default)]
+pub(super) struct Authors {
+    callers: Vec<Caller>,
+    numbers: BTreeMap<Caller, u16>,
+}
+
+impl Authors {
+    pub(super) fn find(&self, caller: &Caller) -> Option<u16> {
+        self.numbers.get(caller).copied()
+    }
+
+    pub(super) fn get(&self, number: u16) -> Option<&Caller> {
+        self.callers.get(usize::from(number).checked_sub(1)?)
+    }
+
+    pub(super) fn row(caller: &Caller) -> Vec<u8> {
+        let mut out = Vec::new();
+        caller.write(&mut out);
+        out
+    }
+
+    pub(super) fn read(rows: &[Bytes]) -> Result<Self, DecodeError> {
+        let mut authors = Self::default();
+        for row in rows {
+            authors.add(Reader::new(row, 0).read_all()?);
+        }
+        Ok(authors)
+    }
+
+    /// Gives a new caller its number; `None` when all are given away: it stays unknown.
+    pub(super) fn add(&mut self, caller: Caller) -> Option<u16> {
+        let number = u16::try_from(self.callers.len() + 1).ok()?;
+        self.callers.push(caller.clone());
+        self.numbers.insert(caller, number);
+        Some(number)
+    }
+}
+
+/// The last revision of every second in which something was written: enough to find the state at
+/// the beginning of any second, at sixteen bytes for each.
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    seconds: VecDeque<(u64, i64)>,
+}
+
+impl Timeline {
+    /// Takes the next revision; neither number ever goes back.
+    pub(super) fn note(&mut self, revision: i64, unix_ms: u64) {
+        let second = unix_ms / 1000;
+        match self.seconds.back_mut() {
+            Some((last, newest)) if *last >= second => *newest = revision,
+            _ => self.seconds.push_back((second, revision)),
+        }
+    }
+
+    /// The newest revision made before the second that `unix_ms` is in.
+    pub(super) fn before(&self, unix_ms: u64) -> Option<i64> {
+        let second = unix_ms / 1000;
+        let after = self.seconds.partition_point(|(made, _)| *made < second);
+        Some(self.seconds.get(after.checked_sub(1)?)?.1)
+    }
+
+    /// Forgets seconds of which no revision can be read any more.
+    pub(super) fn forget(&mut self, compacted: i64) {
+        while self
+            .seconds
+            .front()
+            .is_some_and(|(_, newest)| *newest < compacted)
+        {
+            self.seconds.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_and_author_share_eight_bytes() {
+        let made = Made {
+            unix_ms: 1_800_000_000_123,
+            author: u16::MAX,
+        };
+        assert_eq!(Made::from_bits(made.to_bits()), made);
+    }
+
+    #[test]
+    fn a_moment_is_the_beginning_of_its_second() {
+        let mut timeline = Timeline::default();
+        for (revision, unix_ms) in [(2, 5_100), (3, 5_900), (4, 7_000), (5, 7_999)] {
+            timeline.note(revision, unix_ms);
+        }
+        let at = |unix_ms| timeline.before(unix_ms);
+        assert_eq!(at(5_999), None);
+        assert_eq!(at(6_000), Some(3));
+        assert_eq!(at(7_999), Some(3));
+        assert_eq!(at(8_000), Some(5));
+        timeline.forget(4);
+        assert_eq!(timeline.before(7_000), None, "it cannot be read any more");
+        assert_eq!(timeline.before(9_000), Some(5));
+    }
+}

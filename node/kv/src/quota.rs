@@ -1,0 +1,83 @@
+//! What a request costs against the backend quota, in etcd's units, and what alarms forbid.
+
+use super::alarms::{Alarm, AlarmKind};
+use super::command::{Op, OpKind};
+use super::error::Error;
+use super::leases::LeaseOp;
+use super::types::{Put, Txn, TxnOp};
+use quorate_storage::revision_log::Sizes;
+use std::collections::BTreeSet;
+
+/// Far more than a cluster has members. Any member ID may be named, and every write looks at them.
+const ALARMS_MAX: usize = 256;
+/// Charged for every put beside its key and value, in bytes.
+const PUT_OVERHEAD_BYTES: u64 = 256;
+pub const LEASE_BYTES: u64 = 64;
+
+/// What `op` may add to the store, in bytes; 0 for what is always allowed, however full it is.
+pub fn cost(op: &Op) -> u64 {
+    match op {
+        Op::Put(put) => put_cost(put),
+        Op::Txn(txn) => txn_cost(txn),
+        Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES,
+        Op::Noop
+        | Op::Lease(_)
+        | Op::Auth(_)
+        | Op::Alarm { .. }
+        | Op::Login(_)
+        | Op::DeleteRange(_)
+        | Op::Compact(_)
+        | Op::Member(_)
+        | Op::ClusterVersion(_) => 0,
+    }
+}
+
+/// Refuses what would take the store to its quota. What is dead goes by itself, when it is worth a
+/// rewrite: counted in full, it would keep a store shut whose keys were deleted because it was
+/// full; not counted at all, it could fill the disk faster than it goes. Asked before proposing, on
+/// the member that serves; never at apply, where a refusal would come after the effect on others.
+pub fn check(cost_bytes: u64, sizes: Sizes, quota_bytes: u64) -> Result<(), Error> {
+    let total_max = quota_bytes
+        .saturating_add(quota_bytes / 2)
+        .saturating_add(sizes.dead_always);
+    let fits = sizes.in_use.saturating_add(cost_bytes) < quota_bytes
+        && sizes.total.saturating_add(cost_bytes) < total_max;
+    if cost_bytes == 0 || fits {
+        Ok(())
+    } else {
+        Err(Error::NoSpace)
+    }
+}
+
+pub fn put_cost(put: &Put) -> u64 {
+    PUT_OVERHEAD_BYTES + put.key.len() as u64 + put.value.len() as u64
+}
+
+/// What the larger branch of a txn may add to the store, in bytes.
+pub fn txn_cost(txn: &Txn) -> u64 {
+    let branch = |ops: &[TxnOp]| {
+        ops.iter()
+            .map(|op| match op {
+                TxnOp::Put(put) => put_cost(put),
+                TxnOp::Txn(nested) => txn_cost(nested),
+                TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => 0,
+            })
+            .sum::<u64>()
+    };
+    branch(&txn.success).max(branch(&txn.failure))
+}
+
+/// Refuses what the gravest alarm forbids.
+pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Error> {
+    let Some(gravest) = alarms.last() else {
+        return Ok(());
+    };
+    match (gravest.kind, op) {
+        (_, Op::Alarm { raised: true, .. }) if alarms.len() >= ALARMS_MAX => Err(Error::NoSpace),
+        (AlarmKind::NoSpace, _) if cost(op) > 0 => Err(Error::NoSpace),
+        (AlarmKind::Corrupt, _) if !matches!(op.kind(), OpKind::Internal | OpKind::Member) => {
+            Err(Error::Corrupt)
+        }
+        _ => Ok(()),
+    }
+}

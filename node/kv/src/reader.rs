@@ -1,0 +1,199 @@
+//! Reading, from any thread, without stopping the writer.
+//!
+//! A read is at one revision from beginning to end. It looks into the index in bounded chunks
+//! under the lock and reads values outside of it; pins keep what it needs in index and log.
+
+use super::alarms::Alarm;
+use super::auth::Auth;
+use super::error::Error;
+use super::hash::{self, HashKv};
+use super::leases::Lease;
+use super::membership::Members;
+use super::range;
+use super::scans;
+use super::state::Shared;
+use super::txn::{self, Check};
+use super::types::{
+    Interval, LeaseId, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
+};
+use super::walk::View;
+use bytes::Bytes;
+use quorate_storage::revision_log::Sizes;
+use std::sync::Arc;
+
+/// A handle on the state machine for reading. Cheap to clone.
+#[derive(Clone)]
+pub struct Reader {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl Reader {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared }
+    }
+
+    pub fn revision(&self) -> Revision {
+        Revision(self.shared.state.read().revision)
+    }
+
+    /// The compacted revision; -1 if there never was a compaction.
+    pub fn compact_revision(&self) -> Revision {
+        Revision(self.shared.state.read().compacted)
+    }
+
+    /// Whether a compaction at `revision` is finished in the background here.
+    pub fn is_compacted_physically(&self, revision: Revision) -> bool {
+        self.shared.state.read().pruned >= revision.0
+    }
+
+    pub fn keys_total(&self) -> u64 {
+        self.shared.state.read().index.live()
+    }
+
+    pub fn sizes(&self) -> Sizes {
+        // Counted, they would keep a full store from making the revision that frees them.
+        let (sizes, spared_bytes) = (
+            self.shared.log.sizes(),
+            self.shared.state.read().spared_bytes,
+        );
+        Sizes {
+            in_use: sizes.in_use.saturating_sub(spared_bytes),
+            ..sizes
+        }
+    }
+
+    /// What is wrong with the stored history, once a read has found damage. The damage is never
+    /// served, and other members have the history whole.
+    pub fn damage(&self) -> Option<String> {
+        self.shared.log.damage().map(str::to_owned)
+    }
+
+    pub fn members(&self) -> Arc<Members> {
+        self.shared.members.load_full()
+    }
+
+    pub fn auth(&self) -> Arc<Auth> {
+        self.shared.auth.load_full()
+    }
+
+    pub fn alarms(&self) -> Vec<Alarm> {
+        self.shared.state.read().alarms.iter().copied().collect()
+    }
+
+    pub fn lease(&self, id: LeaseId) -> Option<Lease> {
+        self.shared.state.read().leases.get(id)
+    }
+
+    pub fn leases(&self) -> Vec<(LeaseId, Lease)> {
+        self.shared.state.read().leases.all()
+    }
+
+    pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
+        self.shared.state.read().leases.keys(id).cloned().collect()
+    }
+
+    pub fn lease_ids(&self, from: LeaseId, limit: usize) -> Vec<LeaseId> {
+        self.shared
+            .state
+            .read()
+            .leases
+            .ids(from)
+            .take(limit)
+            .collect()
+    }
+
+    pub fn first_lease_keys(&self, id: LeaseId, limit: usize) -> Vec<Bytes> {
+        let state = self.shared.state.read();
+        state.leases.keys(id).take(limit).cloned().collect()
+    }
+
+    /// Keys that have a lease, in order.
+    pub fn leased_keys(&self, from: &Bytes, limit: usize) -> Vec<(Bytes, LeaseId)> {
+        let state = self.shared.state.read();
+        state.leases.attached(from).take(limit).collect()
+    }
+
+    /// Stops counting at `limit`.
+    pub fn count_lease_keys(&self, id: LeaseId, limit: usize) -> usize {
+        self.shared.state.read().leases.keys(id).take(limit).count()
+    }
+
+    /// Executes a range, checked by [`super::validate::range`] before.
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        let log_pin = self.shared.log.pin();
+        let state = self.shared.state.read();
+        let revision = state.resolve(request.revision.0)?;
+        let current = state.revision;
+        // One key is found in one hold of the lock: nothing can be pruned meanwhile.
+        if let Interval::Key(key) = &request.interval {
+            let version = state
+                .index
+                .get(key)
+                .and_then(|entry| entry.at(revision))
+                .copied();
+            drop(state);
+            return Ok(range::single(&log_pin, request, version, current)?);
+        }
+        let _pin = self.shared.pin(&state, revision);
+        drop(state);
+        Ok(range::run(
+            &self.shared,
+            &log_pin,
+            request,
+            View::At(revision),
+            current,
+        )?)
+    }
+
+    /// Checks how many keys a transaction looks at; returns that number.
+    pub fn check_scans(&self, txn: &Txn) -> Result<u64, Error> {
+        scans::check(&self.shared, txn)
+    }
+
+    /// Executes a transaction that only reads ([`Txn::is_read_only`]), checked by
+    /// [`super::validate::txn`] before; with the revision for the response header.
+    ///
+    /// # Panics
+    /// If the transaction may write: such a one goes through the log.
+    pub fn txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
+        assert!(
+            txn.is_read_only(),
+            "a transaction that may write came to a reader"
+        );
+        let log_pin = self.shared.log.pin();
+        let (current, _pin) = {
+            let state = self.shared.state.read();
+            (state.revision, self.shared.pin(&state, state.revision))
+        };
+        let now = View::At(current);
+        let path = txn::choose(&self.shared, txn, now)?;
+        // Older revisions are read under their own pins; the check and the pin of each are one
+        // step, in `range`.
+        Check::new(&self.shared).txn(txn, &path)?;
+        let mut responses = Vec::new();
+        for op in path.branch(txn) {
+            let TxnOp::Range(request) = op else { continue };
+            let result = if request.revision.0 <= 0 {
+                range::run(&self.shared, &log_pin, request, now, current)?
+            } else {
+                RangeResult {
+                    revision: Revision(current),
+                    ..self.range(request)?
+                }
+            };
+            responses.push(TxnOpResult::Range(result));
+        }
+        Ok((
+            Revision(current),
+            TxnResult {
+                succeeded: path.succeeded,
+                responses,
+            },
+        ))
+    }
+
+    /// Hashes all stored versions up to a revision (0: the newest).
+    pub fn hash_kv(&self, revision: Revision) -> Result<HashKv, Error> {
+        hash::hash_kv(&self.shared, revision.0)
+    }
+}

@@ -1,0 +1,146 @@
+//! What the writer and the readers share: the index under a lock, who reads at which revision,
+//! the members.
+//!
+//! The lock is held for one small command or for a bounded chunk of a large one, on both sides,
+//! and never during IO. A reader sees only versions at or below `revision`; while the writer is in
+//! the middle of a command (`writing`), the tree holds newer ones, and counts of the tree are not
+//! those of `revision`.
+
+use super::alarms::Alarm;
+use super::auth::{Auth, Sessions};
+use super::counts::Counts;
+use super::error::Error;
+use super::index::Index;
+use super::journal::Journal;
+use super::leases::Leases;
+use super::membership::Members;
+use super::provenance::{Authors, Timeline};
+use arc_swap::ArcSwap;
+use quorate_base::env::locks::{Mutex, RwLock};
+use quorate_storage::revision_log::LogReader;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Entries looked at in one hold of the lock: some ten microseconds.
+pub(super) const CHUNK_ENTRIES: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) index: Index,
+    pub(super) journal: Journal,
+    pub(super) leases: Leases,
+    pub(super) alarms: BTreeSet<Alarm>,
+    /// The newest revision that readers may see.
+    pub(super) revision: i64,
+    /// When the last change was made; see `provenance`.
+    pub(super) made_ms: u64,
+    pub(super) timeline: Timeline,
+    /// Reads below are refused; -1 before the first compaction.
+    pub(super) compacted: i64,
+    /// The index is pruned up to here; below `compacted` while work is left.
+    pub(super) pruned: i64,
+    /// Of values that nobody can read, and that go with the next compaction.
+    pub(super) spared_bytes: u64,
+    /// The index holds changes of a command that is not finished.
+    pub(super) writing: bool,
+}
+
+pub(super) struct Shared {
+    pub(super) state: RwLock<State>,
+    pub(super) log: LogReader,
+    pub(super) members: ArcSwap<Members>,
+    pub(super) auth: ArcSwap<Auth>,
+    pub(super) sessions: Mutex<Sessions>,
+    pub(super) authors: RwLock<Authors>,
+    pub(super) counts: Counts,
+    /// How many long reads run at a revision: pruning must leave them what they see.
+    pins: Mutex<BTreeMap<i64, usize>>,
+}
+
+impl State {
+    /// Whether the tree's own newest state is the state at `revision`.
+    pub(super) fn is_exactly(&self, revision: i64) -> bool {
+        !self.writing && self.revision == revision
+    }
+
+    /// The same, but for all that is known of keys and revisions.
+    pub(super) fn without_keys(&self) -> Self {
+        Self {
+            index: Index::default(),
+            journal: Journal::default(),
+            leases: Leases::default(),
+            alarms: self.alarms.clone(),
+            timeline: Timeline::default(),
+            ..*self
+        }
+    }
+
+    /// Turns the revision of a request into the one to read: 0 or less is the newest.
+    pub(super) fn resolve(&self, revision: i64) -> Result<i64, Error> {
+        super::range::resolve(revision, self.revision, self.compacted)
+    }
+}
+
+impl Shared {
+    pub(super) fn new(
+        state: State,
+        log: LogReader,
+        members: Members,
+        authors: Authors,
+        auth: Arc<Auth>,
+    ) -> Self {
+        Self {
+            state: RwLock::new(state),
+            log,
+            members: ArcSwap::from_pointee(members),
+            authors: RwLock::new(authors),
+            auth: ArcSwap::new(auth),
+            sessions: Mutex::default(),
+            counts: Counts::default(),
+            pins: Mutex::default(),
+        }
+    }
+
+    /// Keeps what is visible at `revision` from being pruned until the pin is dropped. To be
+    /// called under the lock, after comparing with `compacted`: pruning needs the lock as well.
+    pub(super) fn pin(&self, _state: &State, revision: i64) -> RevisionPin<'_> {
+        self.add_pin(revision);
+        RevisionPin {
+            shared: self,
+            revision,
+        }
+    }
+
+    /// As [`Shared::pin`]; whoever holds an older pin needs no lock.
+    pub(super) fn add_pin(&self, revision: i64) {
+        *self.pins.lock().entry(revision).or_insert(0) += 1;
+    }
+
+    pub(super) fn remove_pin(&self, revision: i64) {
+        let mut pins = self.pins.lock();
+        if let Some(count) = pins.get_mut(&revision) {
+            *count -= 1;
+            if *count == 0 {
+                pins.remove(&revision);
+            }
+        }
+    }
+
+    pub(super) fn oldest_pin(&self) -> Option<i64> {
+        self.pins
+            .lock()
+            .first_key_value()
+            .map(|(revision, _)| *revision)
+    }
+}
+
+pub(super) struct RevisionPin<'a> {
+    shared: &'a Shared,
+    revision: i64,
+}
+
+impl Drop for RevisionPin<'_> {
+    fn drop(&mut self) {
+        self.shared.remove_pin(self.revision);
+    }
+}

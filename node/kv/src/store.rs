@@ -1,0 +1,532 @@
+//! The single writer: applies commands in log order.
+//!
+//! One turn of the member at a time uses it. Nothing here waits for a disk, except where a command
+//! itself needs a stored value (compares by value, `ignore_value`, answers with previous values).
+//! Must not know: who leads, what time it is.
+
+mod leases;
+
+use super::access::{Access, authorize};
+use super::alarms::{self, Alarm};
+use super::auth::{AuthOp, Row};
+use super::change::Change;
+use super::command::{Applied, Command, Compact, Op, OpKind, RequestId, Response};
+use super::compactor::Compactor;
+use super::digest::Digest;
+use super::error::{Error, Fatal};
+use super::leases::Lease;
+use super::membership::Members;
+use super::provenance::{Authors, Made};
+use super::quota::check_alarms;
+use super::range::Found;
+use super::reader::Reader;
+use super::rebuild::{self, MEMBERS_ROW};
+use super::state::Shared;
+use super::txn::{self, Check, Run};
+use super::types::{DeleteRange, LeaseId, Put, PutResult, Revision, Txn};
+use super::walk::View;
+use quorate_base::caller::{Caller, Identity};
+use quorate_base::codec::{Codec, DecodeError, encoded};
+use quorate_base::env::Disk;
+use quorate_raft::{EntryId, LogIndex, Membership, SnapshotMeta};
+use quorate_storage::revision_log::{
+    self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
+};
+use std::sync::Arc;
+
+pub struct Store {
+    shared: Arc<Shared>,
+    log: RevisionLog,
+    digest: Digest,
+    applied: EntryId,
+    membership_index: LogIndex,
+    /// Whose requests are answered in full; none: everybody's.
+    origin: Option<u64>,
+    lease_changes: Vec<(LeaseId, Option<Lease>)>,
+}
+
+impl Store {
+    /// Opens the revision log in `dir` and rebuilds the index from it. The state is that of the
+    /// log's last mark: the WAL is replayed from there.
+    pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
+        let mut rebuild = rebuild::Rebuild::default();
+        let (log, opened) = RevisionLog::open(disk, dir, options, &mut |r| rebuild.visit(&r))?;
+        let (state, members, authors, auth) = rebuild.finish()?;
+        let store = Self {
+            shared: Arc::new(Shared::new(
+                state,
+                log.reader(),
+                members,
+                authors,
+                Arc::new(auth),
+            )),
+            log,
+            digest: Digest(opened.mark.digest),
+            applied: opened.mark.applied,
+            membership_index: opened.mark.membership_index,
+            origin: None,
+            lease_changes: Vec::new(),
+        };
+        store.compactor().prune_all();
+        Ok((store, opened))
+    }
+
+    /// The members that a revision log on disk tells, and the index of the entry that made them so,
+    /// without opening or changing it; `None` when it tells none.
+    pub fn peek_members(disk: &dyn Disk, dir: &str) -> Result<Option<(LogIndex, Members)>, Fatal> {
+        let row = revision_log::peek_row(disk, dir, MetaKind::Membership, MEMBERS_ROW)?;
+        let members = |(mark, bytes): (AppliedMark, Vec<u8>)| {
+            let members = Members::decode(&bytes).map_err(Fatal::UnreadableMembers)?;
+            Ok((mark.membership_index, members))
+        };
+        row.map(members).transpose()
+    }
+
+    /// Names whose requests need their answer here. Commands of others are executed just the
+    /// same, but keys and values are not collected for an answer that nobody waits for.
+    pub fn answer_only(&mut self, member: u64) {
+        self.origin = Some(member);
+    }
+
+    /// Ends this state, whose place another one takes: nothing is written any more, and what it is
+    /// asked for from now on are members and positions. Returns its keys, which take long to drop.
+    pub fn retire(&mut self) -> impl Send + use<> {
+        let state = self.shared.state.read().without_keys();
+        let (members, authors) = (self.members(), Authors::default());
+        let rest = Arc::new(Shared::new(
+            state,
+            self.log.reader(),
+            members,
+            authors,
+            self.reader().auth(),
+        ));
+        self.log.stop();
+        std::mem::replace(&mut self.shared, rest)
+    }
+
+    pub fn applied(&self) -> EntryId {
+        self.applied
+    }
+
+    /// Index of the entry that brought the membership in force at [`Store::applied`].
+    pub fn membership_index(&self) -> LogIndex {
+        self.membership_index
+    }
+
+    /// Digest of everything done so far; equal on all members at the same applied entry.
+    pub fn digest(&self) -> u64 {
+        self.digest.0
+    }
+
+    pub fn reader(&self) -> Reader {
+        Reader::new(Arc::clone(&self.shared))
+    }
+
+    /// The background half of compaction, to be driven by a thread of the replica. One per store.
+    pub fn compactor(&self) -> Compactor {
+        Compactor::new(Arc::clone(&self.shared), self.log.compactor())
+    }
+
+    pub fn log(&self) -> &RevisionLog {
+        &self.log
+    }
+
+    /// Passes an entry without a command.
+    pub fn apply_empty(&mut self, entry: EntryId) {
+        self.advance(entry);
+    }
+
+    /// Executes a command.
+    ///
+    /// # Panics
+    /// If `entry` is not after the last one applied.
+    pub fn apply(
+        &mut self,
+        entry: EntryId,
+        command: &Arc<[u8]>,
+    ) -> Result<(RequestId, Applied), Fatal> {
+        let command = match Command::decode_shared(command) {
+            Ok(command) => command,
+            Err(DecodeError::TooMany { .. }) => return self.reject_oversized(entry, command),
+            Err(reason) => return Err(unreadable(entry, reason)),
+        };
+        self.advance(entry);
+        let request = command.request;
+        let answer = self.answers(&command);
+        let (revision, result) = match self.execute(&command, answer) {
+            Ok((revision, response)) => (revision, Ok(response)),
+            Err(Stop::Refused(error)) => (self.revision(), Err(error)),
+            Err(Stop::Fatal(fatal)) => return Err(fatal),
+        };
+        Ok((
+            request,
+            Applied {
+                kind: command.op.kind(),
+                revision: Revision(revision),
+                result,
+            },
+        ))
+    }
+
+    /// Rejects a committed command that has too many items. Members check this limit before they
+    /// propose, but the log of an older member can hold such a command. No member has ever
+    /// executed one, so rejecting it gives the same state everywhere.
+    fn reject_oversized(
+        &mut self,
+        entry: EntryId,
+        command: &[u8],
+    ) -> Result<(RequestId, Applied), Fatal> {
+        let request =
+            Command::decode_request_id(command).map_err(|reason| unreadable(entry, reason))?;
+        self.advance(entry);
+        let applied = Applied {
+            kind: OpKind::Txn,
+            revision: Revision(self.revision()),
+            result: Err(Error::TooManyOps),
+        };
+        Ok((request, applied))
+    }
+
+    /// Executes the context of a Raft membership entry (may be empty) and mirrors the membership
+    /// that it brings. Never refuses: see [`Members::apply_raft`].
+    pub fn apply_membership(
+        &mut self,
+        entry: EntryId,
+        membership: &Membership,
+        context: &Arc<[u8]>,
+    ) -> Result<Option<(RequestId, Applied)>, Fatal> {
+        let command = match context.as_ref() {
+            [] => None,
+            _ => Some(Command::decode_shared(context).map_err(|reason| unreadable(entry, reason))?),
+        };
+        self.advance(entry);
+        self.membership_index = entry.index;
+        let op = match command.as_ref().map(|command| &command.op) {
+            Some(Op::Member(op)) => Some(op),
+            Some(_) | None => None,
+        };
+        let mut members = self.members();
+        members.apply_raft(membership, op);
+        let response = Response::Members(members.list());
+        self.save_members(members);
+        let applied = Applied {
+            kind: OpKind::Member,
+            revision: Revision(self.revision()),
+            result: Ok(response),
+        };
+        Ok(command.map(|command| (command.request, applied)))
+    }
+
+    /// Makes this the state of a new cluster, which begins with the membership entry `first`: the
+    /// old members and their alarms go. With a `bump` the revision leaps by so much, all before it
+    /// counts as compacted, and tokens of the old cluster are void. Durable on return.
+    pub fn hand_to_new_cluster(
+        mut self,
+        first: &SnapshotMeta,
+        context: &Arc<[u8]>,
+        bump: u64,
+    ) -> Result<(), Fatal> {
+        self.shared.members.store(Arc::default());
+        self.apply_membership(first.last, &first.membership, context)?;
+        for alarm in self.reader().alarms() {
+            self.set_alarm(alarm, false);
+        }
+        if bump > 0 {
+            let revision = self.revision().cast_unsigned() + bump;
+            self.record(&Record::Compaction { revision, made: 0 });
+            let mut status = self.reader().auth().status;
+            status.revision += bump;
+            status.since = status.revision;
+            self.save_row(MetaKind::Auth, &Row::Status, Some(&status));
+        }
+        self.end_batch();
+        Ok(self.log.flush_all()?)
+    }
+
+    pub fn end_batch(&mut self) {
+        self.log.mark(AppliedMark {
+            applied: self.applied,
+            membership_index: self.membership_index,
+            digest: self.digest.0,
+        });
+    }
+
+    /// Whether somebody here waits for the answer.
+    fn answers(&self, command: &Command) -> bool {
+        self.origin
+            .is_none_or(|origin| origin == command.request.member)
+    }
+
+    fn advance(&mut self, entry: EntryId) {
+        assert!(
+            entry.index > self.applied.index,
+            "entry {entry} is applied after {}",
+            self.applied
+        );
+        self.applied = entry;
+    }
+
+    fn revision(&self) -> i64 {
+        self.shared.state.read().revision
+    }
+
+    fn members(&self) -> Members {
+        Members::clone(&self.shared.members.load())
+    }
+
+    fn record(&mut self, record: &Record<'_>) {
+        self.digest.add(record);
+        self.log.append(record);
+    }
+
+    /// Writes a row of one of the tables; `None` says that it is gone.
+    fn save_row(&mut self, kind: MetaKind, name: &impl Codec, row: Option<&impl Codec>) {
+        let (key, bytes) = (encoded(name), row.map(encoded).unwrap_or_default());
+        self.record(&Record::Meta {
+            kind,
+            key: &key,
+            bytes: &bytes,
+        });
+    }
+
+    fn execute(&mut self, command: &Command, answer: bool) -> Result<(i64, Response), Stop> {
+        if command.caller.identity != Identity::Node {
+            authorize(
+                &self.shared,
+                command.credentials.as_ref(),
+                Access::of(&command.op),
+            )?;
+        }
+        check_alarms(&self.shared.state.read().alarms, &command.op)?;
+        match &command.op {
+            Op::Noop => Ok((self.revision(), Response::Done)),
+            Op::Alarm { alarm, raised } => {
+                let was_raised = self.set_alarm(*alarm, *raised);
+                Ok((self.revision(), Response::Alarm { was_raised }))
+            }
+            Op::Put(put) => {
+                let made = self.made(command);
+                self.put(put, made, answer)
+            }
+            Op::DeleteRange(delete) => {
+                let made = self.made(command);
+                self.delete(delete, made, answer)
+            }
+            Op::Txn(txn) => {
+                let made = self.made(command);
+                self.txn(txn, made, answer)
+            }
+            Op::Compact(compact) => {
+                let made = self.made(command);
+                self.compact(*compact, made)
+            }
+            Op::Auth(op) => {
+                self.change_auth(op)?;
+                Ok((self.revision(), Response::Done))
+            }
+            Op::Login(login) => {
+                self.shared
+                    .sessions
+                    .lock()
+                    .add(login.clone(), command.stamp_ms);
+                Ok((self.revision(), Response::LoggedIn(self.applied.index.0)))
+            }
+            Op::Lease(op) => {
+                let response = self.execute_lease(op, command)?;
+                Ok((self.revision(), response))
+            }
+            Op::Member(op) => {
+                let mut members = self.members();
+                members.apply(op)?;
+                let list = members.list();
+                self.save_members(members);
+                Ok((self.revision(), Response::Members(list)))
+            }
+            Op::ClusterVersion(version) => {
+                let mut members = self.members();
+                members.cluster_version.clone_from(version);
+                self.save_members(members);
+                Ok((self.revision(), Response::Done))
+            }
+        }
+    }
+
+    /// When and by whom a command changes something: by the leader's clock, unless that has gone
+    /// back.
+    fn made(&mut self, command: &Command) -> Made {
+        let last_ms = self.shared.state.read().made_ms;
+        Made {
+            unix_ms: command.stamp_ms.max(last_ms),
+            author: self.author(&command.caller),
+        }
+    }
+
+    /// The number of an author, who is written down when he is new.
+    fn author(&mut self, caller: &Caller) -> u16 {
+        if *caller == Caller::UNKNOWN {
+            return 0;
+        }
+        let known = self.shared.authors.read().find(caller);
+        if let Some(number) = known {
+            return number;
+        }
+        let Some(number) = self.shared.authors.write().add(caller.clone()) else {
+            return 0;
+        };
+        self.record(&Record::Meta {
+            kind: MetaKind::Author,
+            key: &number.to_be_bytes(),
+            bytes: &Authors::row(caller),
+        });
+        number
+    }
+
+    fn change(&mut self, made: Made) -> Change<'_> {
+        Change::begin(&self.shared, &mut self.log, &mut self.digest, made)
+    }
+
+    fn put(&mut self, put: &Put, made: Made, answer: bool) -> Result<(i64, Response), Stop> {
+        Check::new(&self.shared).put(put)?;
+        // Before the index is looked into, so that what is found there stays readable.
+        let pin = (answer && put.prev_kv).then(|| self.shared.log.pin());
+        let mut change = self.change(made);
+        let before = change.put(put)?;
+        let revision = change.publish();
+        let prev_kv = match (before, pin) {
+            (Some(before), Some(pin)) => Some(Found::new(put.key.clone(), before).read(&pin)?),
+            _ => None,
+        };
+        Ok((revision, Response::Put(PutResult { prev_kv })))
+    }
+
+    fn delete(
+        &mut self,
+        delete: &DeleteRange,
+        made: Made,
+        answer: bool,
+    ) -> Result<(i64, Response), Stop> {
+        let keeps_before = answer && delete.prev_kv;
+        // As above.
+        let pin = self.shared.log.pin();
+        let mut change = self.change(made);
+        let deleted = change.delete(delete, keeps_before);
+        let revision = change.publish();
+        Ok((revision, Response::DeleteRange(deleted.read(&pin)?)))
+    }
+
+    fn txn(&mut self, txn: &Txn, made: Made, answer: bool) -> Result<(i64, Response), Stop> {
+        let path = txn::choose(&self.shared, txn, View::Own)?;
+        Check::new(&self.shared).txn(txn, &path)?;
+        let shared = Arc::clone(&self.shared);
+        let pin = shared.log.pin();
+        let mut run = Run {
+            shared: &shared,
+            pin: &pin,
+            change: self.change(made),
+            answer,
+        };
+        let result = run.txn(txn, &path)?;
+        Ok((run.change.publish(), Response::Txn(result)))
+    }
+
+    /// The logical half: from now on reads below are refused, on every member at this entry.
+    fn compact(&mut self, compact: Compact, made: Made) -> Result<(i64, Response), Stop> {
+        let wanted = compact.revision;
+        let current = {
+            let state = self.shared.state.read();
+            if wanted.0 <= state.compacted {
+                return Err(Error::Compacted {
+                    compacted: Revision(state.compacted),
+                }
+                .into());
+            }
+            if wanted.0 > state.revision {
+                return Err(Error::FutureRevision {
+                    current: Revision(state.revision),
+                }
+                .into());
+            }
+            state.revision
+        };
+        // Above the compacted revision, which is -1 at least, nothing is negative.
+        self.record(&Record::Compaction {
+            revision: wanted.0.cast_unsigned(),
+            made: made.to_bits(),
+        });
+        let mut state = self.shared.state.write();
+        state.compacted = wanted.0;
+        state.made_ms = made.unix_ms;
+        state.timeline.forget(wanted.0);
+        drop(state);
+        Ok((current, Response::Compact))
+    }
+
+    /// Returns whether it was raised before.
+    fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {
+        let was_raised = alarms::set(&mut self.shared.state.write().alarms, alarm, raised);
+        if raised != was_raised {
+            self.save_row(MetaKind::Alarm, &alarm, raised.then_some(&true));
+        }
+        was_raised
+    }
+
+    fn change_auth(&mut self, op: &AuthOp) -> Result<(), Error> {
+        let (auth, rows) = self.shared.auth.load().changed(op)?;
+        for row in rows.iter().chain([&Row::Status]) {
+            match row {
+                Row::Status => self.save_row(MetaKind::Auth, row, Some(&auth.status)),
+                Row::User(name) => self.save_row(MetaKind::Auth, row, auth.user(name).ok()),
+                Row::Role(name) => self.save_row(MetaKind::Auth, row, auth.roles.get(name)),
+            }
+        }
+        self.shared.auth.store(Arc::new(auth));
+        Ok(())
+    }
+
+    fn save_members(&mut self, members: Members) {
+        for alarm in self.reader().alarms() {
+            if members.removed.contains(&alarm.member) {
+                self.set_alarm(alarm, false);
+            }
+        }
+        let bytes = members.encode();
+        let record = Record::Meta {
+            kind: MetaKind::Membership,
+            key: MEMBERS_ROW,
+            bytes: &bytes,
+        };
+        self.record(&record);
+        self.shared.members.store(Arc::new(members));
+    }
+}
+
+fn unreadable(entry: EntryId, reason: DecodeError) -> Fatal {
+    Fatal::UnreadableCommand {
+        index: entry.index.0,
+        reason,
+    }
+}
+
+enum Stop {
+    /// Refused, on every member alike.
+    Refused(Error),
+    Fatal(Fatal),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<Fatal> for Stop {
+    fn from(fatal: Fatal) -> Self {
+        Self::Fatal(fatal)
+    }
+}
+
+impl From<revision_log::Error> for Stop {
+    fn from(error: revision_log::Error) -> Self {
+        Self::Fatal(error.into())
+    }
+}

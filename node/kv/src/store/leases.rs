@@ -1,0 +1,110 @@
+//! What the commands about leases do to the store.
+
+use super::Store;
+use crate::command::{Command, RequestId, Response};
+use crate::error::Error;
+use crate::leases::{Lease, LeaseOp};
+use crate::types::LeaseId;
+use quorate_raft::mark;
+use quorate_storage::revision_log::MetaKind;
+
+impl Store {
+    /// What has become of leases since the last call, in order; `None` for one that has ended.
+    pub fn take_lease_changes(&mut self) -> Vec<(LeaseId, Option<Lease>)> {
+        std::mem::take(&mut self.lease_changes)
+    }
+
+    pub(super) fn execute_lease(
+        &mut self,
+        op: &LeaseOp,
+        command: &Command,
+    ) -> Result<Response, Error> {
+        match *op {
+            LeaseOp::Grant { id, ttl } => {
+                let id = if id == LeaseId(0) {
+                    self.unused_id(command.request)
+                } else {
+                    id
+                };
+                if self.lease(id).is_ok() {
+                    return Err(Error::LeaseExists);
+                }
+                Ok(self.write_lease(id, ttl, Some(ttl.saturating_mul(1000))))
+            }
+            LeaseOp::Renew(id) => Ok(self.write_lease(id, self.lease(id)?.ttl, None)),
+            LeaseOp::Revoke(id) => {
+                self.lease(id)?;
+                self.revoke(id, command);
+                Ok(Response::Done)
+            }
+            LeaseOp::Checkpoint {
+                seen,
+                ref remaining,
+            } => {
+                for &(id, remaining_ms) in remaining {
+                    let Ok(lease) = self.lease(id) else { continue };
+                    if lease.written > seen {
+                        mark!(
+                            "lease: renewed while the leader lets it expire",
+                            remaining_ms == 0
+                        );
+                    } else if remaining_ms == 0 {
+                        self.revoke(id, command);
+                    } else {
+                        self.write_lease(id, lease.ttl, Some(remaining_ms));
+                    }
+                }
+                Ok(Response::Done)
+            }
+        }
+    }
+
+    fn lease(&self, id: LeaseId) -> Result<Lease, Error> {
+        self.shared
+            .state
+            .read()
+            .leases
+            .get(id)
+            .ok_or(Error::LeaseNotFound)
+    }
+
+    /// Positive, and as unlikely to have been used before as the name of the request.
+    fn unused_id(&self, request: RequestId) -> LeaseId {
+        let first = request.member.wrapping_add(request.counter) % (1 << 61) + (1 << 62);
+        let mut id = LeaseId(first.cast_signed());
+        while self.lease(id).is_ok() {
+            id.0 += 1;
+        }
+        id
+    }
+
+    fn write_lease(&mut self, id: LeaseId, ttl: u64, remaining_ms: Option<u64>) -> Response {
+        let written = self.applied.index;
+        self.save_lease(
+            id,
+            Some(Lease {
+                ttl,
+                remaining_ms,
+                written,
+            }),
+        );
+        Response::Lease { id, ttl }
+    }
+
+    /// Deletes the keys of a lease in one revision, and the lease.
+    fn revoke(&mut self, id: LeaseId, command: &Command) {
+        let keys = self.reader().lease_keys(id);
+        let made = self.made(command);
+        let mut change = self.change(made);
+        change.delete_keys(keys);
+        change.end_lease(id);
+        change.publish();
+        self.save_lease(id, None);
+    }
+
+    fn save_lease(&mut self, id: LeaseId, lease: Option<Lease>) {
+        self.save_row(MetaKind::Lease, &id, lease.as_ref());
+        self.shared.state.write().leases.set(id, lease);
+        self.lease_changes.push((id, lease));
+    }
+}

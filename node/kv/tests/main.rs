@@ -1,0 +1,7 @@
+//! Tests of the state machine on real files, in one binary.
+
+mod large_delete;
+mod model;
+mod property;
+mod readers;
+mod scripts;

@@ -1,0 +1,64 @@
+//! In a run of writes, the news of a commit waits for the next message to the same follower.
+//!
+//! That spares the follower a wake-up for each write. It is told at once when somebody there waits
+//! for a write or watches, and within milliseconds in any case. To Raft this is a slow network.
+
+use crate::core::batching::RUN_GAP_US;
+use crate::peer::PeerMessage;
+use quorate_raft::{Envelope, Message, mark};
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub struct Announcing {
+    held: BTreeMap<u64, PeerMessage>,
+    /// When all that is held leaves. It stays for the whole run, so that no write sets a timer.
+    due_us: Option<u64>,
+    /// Until when each follower is told at once.
+    eager_until_us: BTreeMap<u64, u64>,
+}
+
+impl Announcing {
+    pub fn tell_at_once(&mut self, follower: u64, now_us: u64, for_us: u64) {
+        self.eager_until_us.retain(|_, until_us| *until_us > now_us);
+        let until_us = self.eager_until_us.entry(follower).or_default();
+        *until_us = (*until_us).max(now_us + for_us);
+    }
+
+    pub fn due_us(&self) -> Option<u64> {
+        self.due_us
+    }
+
+    /// Takes out of `send` what can wait, and puts in what has waited enough.
+    pub fn sift(&mut self, send: &mut Vec<(u64, PeerMessage)>, is_in_a_run: bool, now_us: u64) {
+        if !is_in_a_run && self.due_us.is_none() {
+            return;
+        }
+        let news = std::mem::take(send);
+        if self.due_us.take_if(|due_us| *due_us <= now_us).is_some() {
+            mark!("commit: announced by the clock", !self.held.is_empty());
+            send.extend(std::mem::take(&mut self.held));
+        }
+        if is_in_a_run {
+            self.due_us.get_or_insert(now_us + RUN_GAP_US);
+        }
+        for (to, message) in news {
+            let is_eager = self.eager_until_us.get(&to).is_some_and(|it| *it > now_us);
+            if is_announcement(&message) && is_in_a_run && !is_eager {
+                self.held.insert(to, message);
+            } else {
+                send.extend(self.held.remove_entry(&to));
+                send.push((to, message));
+            }
+        }
+    }
+}
+
+fn is_announcement(message: &PeerMessage) -> bool {
+    matches!(
+        message,
+        PeerMessage::Raft(Envelope {
+            message: Message::Committed { .. },
+            ..
+        })
+    )
+}

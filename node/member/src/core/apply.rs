@@ -1,0 +1,218 @@
+//! Applies what is committed: into the state machine in log order, each entry once, and answers who
+//! waits for it.
+//!
+//! May assume: an entry comes here only when it is committed. Must not know: how it got there.
+
+use crate::core::Core;
+use crate::core::backlog::Retained;
+use quorate_kv::{Applied, Fatal, OpKind, RequestId, Response};
+use quorate_raft::{Entry, EntryId, LogIndex, Payload, mark};
+
+/// Entries applied before the loop looks at its inbox again.
+const APPLY_BATCH_MAX: usize = 1024;
+
+impl Core {
+    pub fn has_committed(&self) -> bool {
+        !self.to_apply.is_empty()
+    }
+
+    /// Applies committed entries and answers who waits for them; returns whether more wait that
+    /// could be applied now.
+    ///
+    /// Applying pauses while too much of it is in memory only (F12). The disk decides when it goes
+    /// on; Raft, ticks and reads of what is applied do not wait. `on_applied` hears of each command
+    /// as soon as it is applied, and whether it was carried out or refused.
+    pub fn apply(&mut self, on_applied: &mut dyn FnMut(OpKind, bool)) -> Result<bool, Fatal> {
+        if self.to_apply.is_empty() || self.exchanging || self.pauses() {
+            return Ok(false);
+        }
+        let mut answers: Vec<(u64, Applied)> = Vec::new();
+        for _ in 0..APPLY_BATCH_MAX {
+            if self.store().log().is_over_limit() {
+                break;
+            }
+            let Some(entry) = self.to_apply.pop() else {
+                break;
+            };
+            let is_contained = self.is_contained(&entry);
+            let answer = if is_contained {
+                None
+            } else {
+                let answer = self.apply_one(&entry)?;
+                // The simulator compares these between members.
+                let (index, digest) = (entry.id.index.0, self.store.digest());
+                tracing::trace!(target: "applied", index, digest);
+                self.comparison.note(entry.id.index, digest);
+                answer
+            };
+            if let Some((_, applied)) = &answer {
+                on_applied(applied.kind, applied.result.is_ok());
+            }
+            if let Some((request, applied)) = answer {
+                if let Ok(Response::Members(members)) = &applied.result {
+                    self.members = members.as_slice().into();
+                    self.effects.peers_changed = true;
+                }
+                if request.member == self.config.boot_nonce {
+                    self.note_proof(request.counter, entry.id.index);
+                    answers.push((request.counter, applied));
+                }
+            }
+            if entry.id.term > self.applied_term {
+                self.applied_term = entry.id.term;
+                self.proposals.term_applied(entry.id.term);
+            }
+            self.counts.applied += 1;
+            self.retained.push(&entry);
+        }
+        // First: entries that are applied ahead of the log on disk may stand where it held others.
+        self.allow_durable();
+        self.store.end_batch();
+        self.follow_leases();
+        self.reads.applied(self.applied().index);
+        for (counter, applied) in answers {
+            if self.own == Some(counter) {
+                self.own = None;
+            }
+            self.own_command_applied(counter, &applied);
+            self.proposals.answer(counter, Ok(applied));
+        }
+        self.maybe_trim();
+        Ok(!self.to_apply.is_empty() && !self.pauses())
+    }
+
+    /// Whether applying waits for the state on disk; says so once when that begins or ends.
+    fn pauses(&mut self) -> bool {
+        let store = self.store();
+        let (paused, unsynced_bytes) = (store.log().is_over_limit(), store.log().tail_bytes());
+        if paused != self.apply_paused {
+            self.apply_paused = paused;
+            let waiting_bytes = self.to_apply.bytes();
+            if paused {
+                tracing::warn!(
+                    unsynced_bytes,
+                    waiting_bytes,
+                    "applying paused: the disk of the data directory is slower than the writes"
+                );
+            } else {
+                tracing::info!(waiting_bytes, "applying resumed");
+            }
+        }
+        paused
+    }
+
+    pub(super) fn apply_one(
+        &mut self,
+        entry: &Entry,
+    ) -> Result<Option<(RequestId, Applied)>, Fatal> {
+        match &entry.payload {
+            Payload::Empty => {
+                self.store.apply_empty(entry.id);
+                Ok(None)
+            }
+            Payload::Command(command) => self.store.apply(entry.id, command).map(Some),
+            Payload::Membership {
+                membership,
+                context,
+            } => {
+                let answer = self.store.apply_membership(entry.id, membership, context)?;
+                self.members = self.store().reader().members().list().into();
+                self.effects.peers_changed = true;
+                let removed = &self.store().reader().members().removed;
+                if removed.contains(&self.raft.id().0) {
+                    self.removed = true;
+                }
+                Ok(answer)
+            }
+        }
+    }
+
+    /// Lets Raft forget entries beyond what is kept for followers that lag.
+    fn maybe_trim(&mut self) {
+        let (entries_max, bytes_max) = (self.config.catchup_entries, self.config.catchup_bytes_max);
+        if !self.retained.is_beyond(entries_max, bytes_max) {
+            return;
+        }
+        let lacked = self.lacked_by_peers();
+        if let Some(target) = self.retained.trim(entries_max, bytes_max, lacked) {
+            self.raft.trim(target);
+            self.trimmed = target;
+            self.maybe_release();
+        }
+    }
+
+    /// The first entry that a peer lacks which was heard of lately. One that receives a snapshot
+    /// will lack whatever was written since that was taken.
+    fn lacked_by_peers(&self) -> LogIndex {
+        let (status, ticks_max) = (
+            self.raft.status(),
+            self.config.election_ms / self.config.tick_ms,
+        );
+        let present = status.peers.iter().filter(|peer| {
+            let silent_ticks = peer.silent_ticks.map(u64::from);
+            silent_ticks.is_some_and(|ticks| ticks < ticks_max)
+        });
+        let lacked = present.map(|peer| {
+            if peer.snapshotting {
+                LogIndex(0)
+            } else {
+                peer.matched.next()
+            }
+        });
+        lacked.min().unwrap_or(LogIndex(u64::MAX))
+    }
+
+    /// Lets the disk forget what is trimmed and contained in the durable state (W10).
+    pub(super) fn maybe_release(&mut self) {
+        let up_to = self.trimmed.min(self.store().log().synced().index);
+        if up_to > self.released {
+            self.released = up_to;
+            self.effects.release = Some(up_to);
+        }
+    }
+
+    /// The log begins behind `last`.
+    pub(super) fn log_replaced(&mut self, last: EntryId) {
+        self.retained = Retained::default();
+        self.trimmed = last.index;
+    }
+
+    /// Another state has taken the place of the one that ended with `before`, and is served. What
+    /// it contains is applied, however it came there.
+    pub fn state_replaced(&mut self, before: EntryId) {
+        self.comparison.reset();
+        let last = self.applied();
+        if last.index > before.index {
+            self.to_apply.skip_to(last.index);
+            self.applied_term = self.applied_term.max(last.term);
+            self.proposals.snapshot_installed(last.term);
+            self.reads.applied(last.index);
+        }
+        self.members = self.store().reader().members().list().into();
+        self.removed |= self.store().reader().members().removed.contains(&self.id());
+        self.effects.peers_changed = true;
+    }
+
+    /// Applies again what a state that was exchanged lacks of what was applied up to `before`.
+    /// Until then nobody may read it. Returns false when the log in memory no longer has all of it.
+    pub(super) fn apply_again(&mut self, before: EntryId) -> Result<bool, Fatal> {
+        let from = self.applied().index;
+        if from >= before.index {
+            return Ok(true);
+        }
+        // A log that ends with the same entry has the same ones before it.
+        let is_ours = self.raft.term_at(before.index) == Some(before.term);
+        let entries = self.raft.entries_between(from, before.index);
+        let Some(entries) = entries.filter(|_| is_ours) else {
+            return Ok(false);
+        };
+        for entry in entries {
+            mark!("history: entries are applied again");
+            // Who waited for an answer has had it.
+            self.apply_one(&entry)?;
+        }
+        self.store.end_batch();
+        self.allow_durable();
+        Ok(true)
+    }
+}

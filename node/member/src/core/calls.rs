@@ -1,0 +1,88 @@
+//! Membership calls under way: those that this node took, and those that wait for it as the leader.
+//!
+//! Must not know: what is done about them.
+
+use crate::core::input::AdminReply;
+use crate::peer::MemberRequest;
+use crate::types::MembershipView;
+use quorate_raft::{LogIndex, MemberId, Term};
+use std::collections::{BTreeMap, VecDeque};
+
+pub enum LocalState {
+    Unsent,
+    Sent {
+        leader: MemberId,
+        term: Term,
+    },
+    InForce(LogIndex),
+    /// The leader of this term was asked to remove itself, and has stepped down: the log will tell
+    /// whether that is why.
+    Outlived {
+        id: u64,
+        term: Term,
+    },
+}
+
+pub struct LocalCall {
+    pub request: MemberRequest,
+    pub reply: AdminReply<MembershipView>,
+    pub since_ms: u64,
+    pub state: LocalState,
+}
+
+#[derive(Clone, Copy)]
+pub enum Origin {
+    Local(u64),
+    Remote {
+        from: u64,
+        call: u64,
+    },
+    /// Nobody has asked: a learner votes that was added to become a voter.
+    Intent,
+}
+
+pub struct Requested {
+    pub origin: Origin,
+    pub request: MemberRequest,
+    pub since_ms: u64,
+}
+
+pub struct Active {
+    pub origin: Origin,
+    pub request: MemberRequest,
+    pub step: Step,
+}
+
+pub struct RunningTransfer {
+    pub to: MemberId,
+    pub reply: AdminReply<u64>,
+    pub since_ms: u64,
+}
+
+pub struct Calls {
+    pub next: u64,
+    pub local: BTreeMap<u64, LocalCall>,
+    pub queue: VecDeque<Requested>,
+    pub active: Option<Active>,
+    pub transfer: Option<RunningTransfer>,
+}
+
+impl Calls {
+    /// Names calls from `first` on.
+    pub const fn new(first: u64) -> Self {
+        Self {
+            next: first,
+            local: BTreeMap::new(),
+            queue: VecDeque::new(),
+            active: None,
+            transfer: None,
+        }
+    }
+}
+
+pub enum Step {
+    /// A voter on its way out becomes a learner first (C6).
+    Demote,
+    Finish,
+    Command(u64),
+}

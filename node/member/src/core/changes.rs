@@ -1,0 +1,335 @@
+//! What a leader does about membership calls: etcd's rules, compare-and-set, the steps of a
+//! change, the transfer of leadership, and whether a member may stop.
+//!
+//! Checks come first and change nothing; then one proposal. Must not know: who asked, how answers
+//! travel.
+
+use crate::core::Core;
+use crate::core::calls::Step;
+use crate::peer::{CallRefusal, MemberChange, MemberRequest};
+use quorate_base::codec::MEMBERSHIP_IDS_MAX;
+use quorate_kv::{self as kv, Caller, Member, MemberOp, Op};
+use quorate_raft::{Change, ChangeError, InvalidChange, LogIndex, MemberId, PeerStatus};
+
+/// A connection younger than this does not count in etcd's rules.
+const CONNECTION_AGE_MS_MIN: u64 = 5000;
+
+/// A refusal, or "not now, try again with the next turn".
+pub enum Held {
+    Refused(CallRefusal),
+    Later,
+}
+
+enum Strict {
+    Add { learner: bool },
+    RemoveVoter(u64),
+    Promote,
+}
+
+impl Core {
+    /// Begins a change; `None`: it is in force already.
+    pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
+        // Whatever earlier leaders have left must be applied, or the checks would be blind to it.
+        if self.applied_term != self.raft.term() {
+            return Err(Held::Later);
+        }
+        let MemberRequest { caller, change } = request;
+        if self.is_in_force(change) {
+            return Ok(None);
+        }
+        match change {
+            MemberChange::Add {
+                id,
+                peer_urls,
+                learner,
+                expected,
+            } => {
+                let member = Member {
+                    id: *id,
+                    peer_urls: peer_urls.clone(),
+                    learner: *learner,
+                    ..Member::default()
+                };
+                self.start_add(caller, member, *expected).map(Some)
+            }
+            MemberChange::Promote { id, expected } => {
+                self.start_promote(caller, *id, *expected).map(Some)
+            }
+            MemberChange::Remove { id, expected } => {
+                self.start_remove(caller, *id, *expected).map(Some)
+            }
+            MemberChange::Update { id, peer_urls } => {
+                let op = MemberOp::Update {
+                    id: *id,
+                    peer_urls: peer_urls.clone(),
+                };
+                self.check_members(&op)?;
+                Ok(Some(Step::Command(
+                    self.propose_unawaited(caller, Op::Member(op)),
+                )))
+            }
+        }
+    }
+
+    fn start_add(
+        &mut self,
+        caller: &Caller,
+        mut member: Member,
+        expected: Option<u64>,
+    ) -> Result<Step, Held> {
+        // The second voter would have to acknowledge its own addition, and cannot start before it
+        // has been added. So it comes as a learner and votes once it has caught up.
+        member.becomes_voter = !member.learner && self.raft.membership().voters.len() == 1;
+        member.learner |= member.becomes_voter;
+        let (id, learner, stays_learner) = (
+            MemberId(member.id),
+            member.learner,
+            member.learner && !member.becomes_voter,
+        );
+        let op = MemberOp::Add(member);
+        self.check_expected(expected)?;
+        // In etcd's order: the health of the cluster comes first, because the rest is decided by
+        // what is applied.
+        self.check_strict(expected, Strict::Add { learner })?;
+        self.check_members(&op)?;
+        let learners = self.members.iter().filter(|member| member.learner).count();
+        if stays_learner && learners >= self.config.max_learners {
+            return Err(Held::Refused(CallRefusal::TooManyLearners));
+        }
+        // A membership that the log cannot store would stop the leader.
+        if self.members.len() >= MEMBERSHIP_IDS_MAX {
+            return Err(Held::Refused(CallRefusal::Invalid));
+        }
+        let change = if learner {
+            Change::AddLearner(id)
+        } else {
+            Change::AddVoter(id)
+        };
+        self.propose_change(change, expected, Some((caller, op)))
+            .map(|()| Step::Finish)
+    }
+
+    fn start_promote(
+        &mut self,
+        caller: &Caller,
+        id: u64,
+        expected: Option<u64>,
+    ) -> Result<Step, Held> {
+        let op = MemberOp::Promote { id };
+        self.check_expected(expected)?;
+        if !self.store().reader().members().members.contains_key(&id) {
+            return Err(Held::Refused(CallRefusal::MemberNotFound));
+        }
+        // In etcd's order: whether the member keeps up comes before whether it is a learner. In a
+        // short log nobody is far behind: a learner that was never there is told from one that has
+        // everything by its first acknowledgement.
+        let status = self.raft.status();
+        let there = |peer: &PeerStatus| peer.id.0 == id && peer.matched > LogIndex(0);
+        if id != self.id() && !status.peers.iter().any(there) {
+            return Err(Held::Refused(CallRefusal::LearnerNotReady));
+        }
+        self.check_strict(expected, Strict::Promote)?;
+        self.check_members(&op)?;
+        let change = Change::AddVoter(MemberId(id));
+        self.propose_change(change, expected, Some((caller, op)))
+            .map(|()| Step::Finish)
+    }
+
+    fn start_remove(
+        &mut self,
+        caller: &Caller,
+        id: u64,
+        expected: Option<u64>,
+    ) -> Result<Step, Held> {
+        let op = MemberOp::Remove { id };
+        self.check_expected(expected)?;
+        self.check_members(&op)?;
+        let voter = self.raft.membership().voters.contains(&MemberId(id));
+        if voter {
+            self.check_strict(expected, Strict::RemoveVoter(id))?;
+        }
+        if voter && id != self.id() {
+            let change = Change::AddLearner(MemberId(id));
+            return self
+                .propose_change(change, expected, None)
+                .map(|()| Step::Demote);
+        }
+        // A leader goes in one step: demoted, it would no longer lead to finish the second.
+        let change = Change::Remove(MemberId(id));
+        self.propose_change(change, expected, Some((caller, op)))
+            .map(|()| Step::Finish)
+    }
+
+    fn check_members(&self, op: &MemberOp) -> Result<(), Held> {
+        let members = self.store().reader().members();
+        members
+            .check(op)
+            .map_err(|error| Held::Refused(refusal(&error)))
+    }
+
+    /// The second step of a removal: the learner goes, and its ID with it.
+    pub(super) fn remove_learner(&mut self, request: &MemberRequest) -> Result<Step, Held> {
+        let MemberChange::Remove { id, .. } = &request.change else {
+            return Ok(Step::Finish);
+        };
+        let op = MemberOp::Remove { id: *id };
+        self.propose_change(
+            Change::Remove(MemberId(*id)),
+            None,
+            Some((&request.caller, op)),
+        )
+        .map(|()| Step::Finish)
+    }
+
+    fn propose_change(
+        &mut self,
+        change: Change,
+        expected: Option<u64>,
+        op: Option<(&Caller, MemberOp)>,
+    ) -> Result<(), Held> {
+        let context = op.map(|(caller, op)| self.own_command(0, caller, Op::Member(op)));
+        let expected = expected.map_or(self.raft.status().membership_index, LogIndex);
+        match self.raft.propose_membership(
+            &[change],
+            expected,
+            context.unwrap_or_default(),
+            &mut self.out,
+        ) {
+            Ok(_) => Ok(()),
+            Err(ChangeError::TransferFirst) if self.hand_over() => {
+                Err(Held::Refused(CallRefusal::NotLeader))
+            }
+            Err(error) => Err(held(error)),
+        }
+    }
+
+    fn check_expected(&self, expected: Option<u64>) -> Result<(), Held> {
+        let current = self.raft.status().membership_index.0;
+        match expected {
+            Some(expected) if expected != current => {
+                Err(Held::Refused(CallRefusal::ConfigChanged(current)))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether a compare-and-set call asks for what is there already.
+    fn is_in_force(&self, request: &MemberChange) -> bool {
+        let members = self.store().reader().members();
+        match request {
+            MemberChange::Add {
+                id,
+                peer_urls,
+                expected: Some(_),
+                ..
+            } => members
+                .members
+                .get(id)
+                .is_some_and(|member| member.peer_urls == *peer_urls),
+            MemberChange::Promote {
+                id,
+                expected: Some(_),
+            } => members
+                .members
+                .get(id)
+                .is_some_and(|member| !member.learner),
+            MemberChange::Remove {
+                id,
+                expected: Some(_),
+            } => members.removed.contains(id),
+            MemberChange::Add { .. }
+            | MemberChange::Promote { .. }
+            | MemberChange::Remove { .. }
+            | MemberChange::Update { .. } => false,
+        }
+    }
+
+    /// etcd's strict reconfiguration check. Compare-and-set callers bring their own gates, and the
+    /// core refuses what would cost the quorum in any case.
+    fn check_strict(&self, expected: Option<u64>, change: Strict) -> Result<(), Held> {
+        if expected.is_some() || !self.config.strict_reconfig_check {
+            return Ok(());
+        }
+        let members = self.store().reader().members();
+        let voters: Vec<&Member> = members
+            .members
+            .values()
+            .filter(|member| !member.learner)
+            .collect();
+        let started = voters.iter().filter(|member| member.has_started()).count();
+        let connected = voters
+            .iter()
+            .filter(|member| self.is_connected(member.id))
+            .count();
+        let quorum = |voters: usize| voters / 2 + 1;
+        let few_started = match change {
+            Strict::Add { learner: true } => false,
+            Strict::Add { learner: false } => {
+                started < quorum(voters.len() + 1) && !(started == 1 && voters.len() == 1)
+            }
+            Strict::RemoveVoter(id) => {
+                let others = voters.iter().filter(|member| member.id != id);
+                let started = others.filter(|member| member.has_started()).count();
+                started < quorum(voters.len() - 1)
+            }
+            Strict::Promote => started + 1 < quorum(voters.len() + 1),
+        };
+        if few_started {
+            return Err(Held::Refused(CallRefusal::NotEnoughStarted));
+        }
+        let unhealthy = match change {
+            Strict::Add { .. } => voters.len() > 1 && connected < quorum(voters.len() + 1),
+            // Who is not connected at all is no part of the quorum that answers. A connection too
+            // young to count is one: that member may be the one the others need.
+            Strict::RemoveVoter(id) => {
+                (id == self.id() || self.connected.contains_key(&id))
+                    && connected.saturating_sub(1) < 1 + (voters.len() - 1) / 2
+            }
+            Strict::Promote => false,
+        };
+        if unhealthy {
+            Err(Held::Refused(CallRefusal::Unhealthy))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Connected for long enough to count in etcd's rules; we always are to ourselves.
+    fn is_connected(&self, id: u64) -> bool {
+        let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.now_ms;
+        id == self.id() || self.connected.get(&id).is_some_and(old_enough)
+    }
+}
+
+pub fn refusal(error: &kv::Error) -> CallRefusal {
+    match error {
+        kv::Error::MemberIdExists => CallRefusal::MemberIdExists,
+        kv::Error::MemberIdRemoved => CallRefusal::MemberIdRemoved,
+        kv::Error::PeerUrlExists => CallRefusal::PeerUrlExists,
+        kv::Error::MemberNotFound => CallRefusal::MemberNotFound,
+        kv::Error::NotLearner => CallRefusal::NotLearner,
+        _ => CallRefusal::Invalid,
+    }
+}
+
+fn held(error: ChangeError) -> Held {
+    Held::Refused(match error {
+        ChangeError::NotLeader(_) => CallRefusal::NotLeader,
+        ChangeError::Transferring(_)
+        | ChangeError::Pending
+        | ChangeError::TermNotCommitted
+        | ChangeError::ContactUnknown { .. } => return Held::Later,
+        ChangeError::StaleIndex { current } => CallRefusal::ConfigChanged(current.0),
+        ChangeError::LearnerBehind { .. } => CallRefusal::LearnerNotReady,
+        ChangeError::QuorumAtRisk { .. } | ChangeError::TransferFirst => CallRefusal::Unhealthy,
+        ChangeError::Invalid(InvalidChange::UnknownMember(_)) => CallRefusal::MemberNotFound,
+        ChangeError::Invalid(InvalidChange::AlreadyVoter(_)) => CallRefusal::NotLearner,
+        ChangeError::Invalid(InvalidChange::AlreadyLearner(_)) => CallRefusal::MemberIdExists,
+        ChangeError::Invalid(
+            InvalidChange::Nothing
+            | InvalidChange::NoVoters
+            | InvalidChange::NamedTwice(_)
+            | InvalidChange::ZeroId,
+        ) => CallRefusal::Invalid,
+    })
+}

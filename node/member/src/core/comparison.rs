@@ -1,0 +1,126 @@
+//! Members compare their states, and one that is outvoted raises `CORRUPT`.
+//!
+//! Checksums find what a disk has changed. This finds members that are whole and yet differ: faulty
+//! memory, or a bug, had one apply an entry differently. The state's rolling digest is compared, so
+//! nothing is read for it. Must not know: what the digest covers.
+
+use crate::core::Core;
+use crate::peer::PeerMessage;
+use quorate_kv::{Alarm, AlarmKind, Caller, Op};
+use quorate_raft::{LogIndex, MemberId, mark};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Applied entries whose digest is kept for peers that lag.
+const RECENT_MAX: usize = 4096;
+
+#[derive(Default)]
+pub struct Comparison {
+    recent: VecDeque<(LogIndex, u64)>,
+    /// What peers have asked, until we have applied as much.
+    asked: BTreeMap<u64, (LogIndex, u64)>,
+    differing: BTreeSet<u64>,
+    /// Who has not answered the last question.
+    awaited: BTreeSet<u64>,
+    /// When we ask next.
+    due_ms: Option<u64>,
+}
+
+impl Comparison {
+    pub fn new(is_due: bool) -> Self {
+        Self {
+            due_ms: is_due.then_some(0),
+            ..Self::default()
+        }
+    }
+
+    pub fn note(&mut self, index: LogIndex, digest: u64) {
+        if self.recent.back().is_none_or(|(last, _)| *last < index) {
+            if self.recent.len() == RECENT_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back((index, digest));
+        }
+    }
+
+    pub fn ask(&mut self, by: u64, index: LogIndex, digest: u64) {
+        self.asked.entry(by).or_insert((index, digest));
+    }
+
+    /// Another state has taken the place of ours.
+    pub fn reset(&mut self) {
+        self.recent.clear();
+        self.differing.clear();
+    }
+}
+
+impl Core {
+    pub(super) fn tick_comparison(&mut self) {
+        if self.exchanging || self.is_repairing() {
+            return;
+        }
+        let (applied, digest) = (self.applied(), self.store.digest());
+        self.comparison.note(applied.index, digest);
+        let Comparison { recent, asked, .. } = &mut self.comparison;
+        for (by, (index, theirs)) in asked.extract_if(.., |_, (index, _)| *index <= applied.index) {
+            if let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) {
+                let is_equal = recent[at].1 == theirs;
+                let answer = PeerMessage::Compared { is_equal };
+                self.effects.send.push((by, answer));
+            }
+        }
+        let is_due = self.comparison.due_ms.is_some_and(|ms| ms <= self.now_ms);
+        if is_due && applied.term == self.raft.term() {
+            // Again soon, unless the answers settle it.
+            self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
+            let (index, awaited) = (applied.index, &mut self.comparison.awaited);
+            let others = self.members.iter().map(|member| member.id);
+            *awaited = others.filter(|id| *id != self.raft.id().0).collect();
+            let peers = self.connected.keys();
+            let questions = peers.map(|peer| (*peer, PeerMessage::Compare { index, digest }));
+            self.effects.send.extend(questions);
+        }
+    }
+
+    pub(super) fn compared(&mut self, with: u64, is_equal: bool) {
+        self.comparison.awaited.remove(&with);
+        // Whoever agrees with a majority cannot be outvoted.
+        if self.comparison.awaited.is_empty() || is_equal && self.agrees_with_most() {
+            let next_ms = self.config.comparison.every_ms;
+            self.comparison.due_ms = next_ms.map(|ms| self.now_ms.saturating_add(ms));
+        }
+        if is_equal {
+            mark!("comparison: two members agree");
+            self.comparison.differing.remove(&with);
+            return;
+        }
+        if self.comparison.differing.insert(with) {
+            tracing::error!(
+                peer = %MemberId(with),
+                "the state of this member differs from that of a peer. `quorate alarm list` names \
+                 who is outvoted: replace that member, which ends the alarm"
+            );
+        }
+        let (voters, differing) = (&self.raft.membership().voters, &self.comparison.differing);
+        let others = voters.iter().filter(|it| !differing.contains(&it.0));
+        if 2 * others.count() <= voters.len() {
+            self.raise_corrupt();
+        }
+    }
+
+    fn agrees_with_most(&self) -> bool {
+        let (voters, comparison) = (&self.raft.membership().voters, &self.comparison);
+        let is_open = |id| comparison.awaited.contains(id) || comparison.differing.contains(id);
+        2 * voters.iter().filter(|it| !is_open(&it.0)).count() > voters.len()
+    }
+
+    fn raise_corrupt(&mut self) {
+        let (kind, member, raised) = (AlarmKind::Corrupt, self.id(), true);
+        let alarm = Alarm { kind, member };
+        if self.store.reader().alarms().contains(&alarm) {
+            return;
+        }
+        // Should the proposal be lost, the next comparison repeats it.
+        self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
+        self.propose_unawaited(&Caller::NODE, Op::Alarm { alarm, raised });
+    }
+}

@@ -1,0 +1,83 @@
+//! What a member does by itself as time passes, without being asked: it publishes its name and
+//! addresses, and as the leader it promotes learners that were added to vote.
+//!
+//! Called with every tick. Must not know: clocks.
+
+use crate::core::calls::{Origin, Requested};
+use crate::core::proposals::Waiter;
+use crate::core::{Core, PROMOTE_LAG_MAX};
+use crate::peer::{MemberChange, MemberRequest};
+use quorate_kv::{Caller, Command, MemberOp, Op, RequestId};
+use quorate_raft::LogIndex;
+use std::sync::Arc;
+
+impl Core {
+    /// Promotes a learner that was added to become a voter, once it has caught up.
+    pub(super) fn promote_late_voter(&mut self) {
+        if !self.leads() || self.calls.active.is_some() || !self.calls.queue.is_empty() {
+            return;
+        }
+        let Some(late) = self.members.iter().find(|member| member.becomes_voter) else {
+            return;
+        };
+        let status = self.raft.status();
+        let has_caught_up = status.peers.iter().any(|peer| {
+            peer.id.0 == late.id
+                && peer.matched > LogIndex(0)
+                && peer.matched.0 + PROMOTE_LAG_MAX >= status.commit.0
+        });
+        if has_caught_up {
+            let (id, expected) = (late.id, None);
+            self.calls.queue.push_back(Requested {
+                origin: Origin::Intent,
+                request: MemberRequest {
+                    caller: Caller::NODE,
+                    change: MemberChange::Promote { id, expected },
+                },
+                since_ms: self.now_ms,
+            });
+        }
+    }
+
+    /// What the node itself has to say through the log: this member's name and client URLs.
+    pub(super) fn propose_own(&mut self) {
+        // One that has expired or was refused is tried again.
+        self.own = self.own.take_if(|own| self.proposals.contains(*own));
+        if self.own.is_some() || self.raft.leader().is_none() || self.stopping {
+            return;
+        }
+        let (id, name, urls) = (self.id(), &self.config.name, &self.config.client_urls);
+        match self.members.iter().find(|member| member.id == id) {
+            Some(me) if me.name != *name || me.client_urls != *urls => {}
+            // Under repair it is said again in any case: an entry of our own is the proof.
+            Some(_) | None if self.wants_proof() => {}
+            Some(_) | None => return,
+        }
+        let op = MemberOp::Publish {
+            id,
+            name: name.clone(),
+            client_urls: urls.clone(),
+        };
+        self.own = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
+    }
+
+    /// Proposes a command for which no client waits; returns our counter of it.
+    pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
+        self.next_own += 1;
+        let counter = self.next_own;
+        let command = self.own_command(counter, caller, op);
+        self.proposals
+            .add(counter, command, Waiter::Nobody, self.now_ms);
+        counter
+    }
+
+    pub(super) fn own_command(&self, counter: u64, caller: &Caller, op: Op) -> Arc<[u8]> {
+        let request = RequestId {
+            member: self.config.boot_nonce,
+            counter,
+        };
+        let command = Command::new(request, op);
+        let caller = caller.clone();
+        Command { caller, ..command }.encode()
+    }
+}

@@ -1,0 +1,200 @@
+//! Proposals on their way to the log: our own, and those that followers hand to us.
+//!
+//! A follower's proposals name the term they are meant for and are proposed in no other. What it
+//! sends waits here only while the core has no room, up to a bound in number and bytes; beyond,
+//! the follower hears "busy", which is a definite no.
+//! May assume: commands of followers were checked on their way in (`sink`).
+
+use crate::core::Core;
+use crate::core::proposals::ForwardedProposal;
+use crate::peer::{ForwardRefusal, PeerMessage};
+use crate::types::RequestError;
+use quorate_kv::command::stamp;
+use quorate_raft::{MemberId, ProposeError, Term, mark};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Payload bytes proposed to the core, or forwarded to the leader, at once.
+const PROPOSE_BYTES_MAX: usize = 4 << 20;
+
+impl Core {
+    /// A follower hands us proposals for `term`.
+    pub(super) fn take_forward(&mut self, from: u64, term: Term, commands: Vec<(u64, Arc<[u8]>)>) {
+        self.tell_commits_at_once(from, self.config.tick_ms);
+        let leads = self.leads_in(term);
+        if leads && !self.is_overloaded() && self.forwarded.has_room() {
+            for (counter, mut command) in commands {
+                stamp(&mut command, self.unix_ms);
+                self.forwarded.push(ForwardedProposal {
+                    from,
+                    term,
+                    counter,
+                    command,
+                });
+            }
+            return;
+        }
+        let why = if leads {
+            ForwardRefusal::Busy
+        } else {
+            ForwardRefusal::NotLeader
+        };
+        let counters = commands.into_iter().map(|(counter, _)| counter).collect();
+        self.refuse_forward(from, term, why, counters);
+    }
+
+    pub(super) fn tell_commits_at_once(&mut self, follower: u64, for_ms: u64) {
+        self.announcing
+            .tell_at_once(follower, self.now_us, for_ms * 1000);
+    }
+
+    pub(super) fn leads_in(&self, term: Term) -> bool {
+        self.leads() && self.raft.term() == term
+    }
+
+    /// Why proposals for `term` are refused that were turned down on their way in. Room is the
+    /// leader's business: another one may have some.
+    pub(super) fn why_refused(&self, term: Term, why: ForwardRefusal) -> ForwardRefusal {
+        match why {
+            ForwardRefusal::NoSpace if !self.leads_in(term) => ForwardRefusal::NotLeader,
+            why => why,
+        }
+    }
+
+    pub(super) fn forward_refused(
+        &mut self,
+        leader: u64,
+        term: Term,
+        why: ForwardRefusal,
+        counters: Vec<u64>,
+    ) {
+        let error = match why {
+            ForwardRefusal::NotLeader => {
+                mark!("proposal: forwarded to a former leader");
+                self.proposals.mark_unsent(counters, term);
+                self.refused_in = Some(term);
+                return;
+            }
+            ForwardRefusal::Busy => RequestError::TooManyRequests,
+            ForwardRefusal::NoSpace => RequestError::NoSpace,
+            ForwardRefusal::Inadmissible => {
+                tracing::error!(
+                    leader = %MemberId(leader),
+                    refused = counters.len(),
+                    "the leader cannot read requests of this member, and has not proposed them: \
+                     one of the two runs another version or is faulty"
+                );
+                RequestError::TooManyRequests
+            }
+        };
+        mark!("proposal: the leader has no room");
+        self.proposals.refuse(counters, term, &error);
+    }
+
+    /// Tells a follower that these were not proposed.
+    pub(super) fn refuse_forward(
+        &mut self,
+        to: u64,
+        term: Term,
+        why: ForwardRefusal,
+        counters: Vec<u64>,
+    ) {
+        self.send(
+            to,
+            PeerMessage::ForwardRefused {
+                term,
+                why,
+                counters,
+            },
+        );
+    }
+
+    pub(super) fn propose_batch(&mut self) {
+        let waiting = self.forwarded.len() + self.proposals.unsent_len();
+        if !self
+            .batching
+            .is_due(waiting, self.raft.commit(), self.now_us)
+        {
+            mark!("proposal: waits for the batch before it", waiting > 0);
+            return;
+        }
+        let before = self.raft.last();
+        self.propose_forwarded();
+        self.propose_unsent();
+        if self.raft.last() != before {
+            self.batching
+                .proposed(self.raft.last().index, waiting, self.now_us);
+        }
+    }
+
+    pub(super) fn propose_unsent(&mut self) {
+        while self.proposals.has_unsent() {
+            let batch = self.proposals.unsent(PROPOSE_BYTES_MAX, Some(self.unix_ms));
+            let (counters, mut commands): (Vec<u64>, Vec<Arc<[u8]>>) = batch.into_iter().unzip();
+            match self.raft.propose(&mut commands, &mut self.out) {
+                Ok(_) => {
+                    self.counts.proposed += counters.len();
+                    self.proposals
+                        .mark_sent(counters.into_iter(), self.raft.term());
+                }
+                // They go later: after the transfer, or when something has committed.
+                Err(
+                    ProposeError::NotLeader(_)
+                    | ProposeError::Transferring(_)
+                    | ProposeError::TooMuchUncommitted,
+                ) => return,
+            }
+        }
+    }
+
+    pub(super) fn propose_forwarded(&mut self) {
+        // Led again in a later term, this member must not propose what was meant for the earlier
+        // one: its sender may have sent it again.
+        let term = self.raft.term();
+        if !self.forwarded.are_for(term) {
+            return self.refuse_forwarded();
+        }
+        while !self.forwarded.is_empty() {
+            let mut commands = self.forwarded.front(PROPOSE_BYTES_MAX);
+            let count = commands.len();
+            match self.raft.propose(&mut commands, &mut self.out) {
+                Ok(_) => {
+                    self.counts.proposed += count;
+                    (0..count).for_each(|_| drop(self.forwarded.pop()));
+                }
+                Err(ProposeError::NotLeader(_) | ProposeError::Transferring(_)) => {
+                    return self.refuse_forwarded();
+                }
+                // Room comes with every commit. Meanwhile no more is taken than the bound.
+                Err(ProposeError::TooMuchUncommitted) => return,
+            }
+        }
+    }
+
+    pub(super) fn refuse_forwarded(&mut self) {
+        let mut refused: BTreeMap<(u64, Term), Vec<u64>> = BTreeMap::new();
+        while let Some(forwarded) = self.forwarded.pop() {
+            let counters = refused.entry((forwarded.from, forwarded.term)).or_default();
+            counters.push(forwarded.counter);
+        }
+        for ((from, term), counters) in refused {
+            self.refuse_forward(from, term, ForwardRefusal::NotLeader, counters);
+        }
+    }
+
+    pub(super) fn forward_unsent(&mut self) {
+        let Some(leader) = self.raft.leader() else {
+            return;
+        };
+        let term = self.raft.term();
+        if self.refused_in == Some(term) {
+            return;
+        }
+        while self.proposals.has_unsent() && self.connected.contains_key(&leader.0) {
+            let commands = self.proposals.unsent(PROPOSE_BYTES_MAX, None);
+            let counters: Vec<u64> = commands.iter().map(|(counter, _)| *counter).collect();
+            self.proposals.mark_sent(counters.into_iter(), term);
+            self.send(leader.0, PeerMessage::Forward { term, commands });
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Damage in the history of a running member: it fetches the history anew, and keeps its vote.
+//!
+//! What it has promised stands in its log, which is whole. So the member goes on: it answers what
+//! can be read, refuses what cannot, and asks the leader for a snapshot, which then takes the place
+//! of the damaged history. Nobody is answered while that happens, so the leader sends one only
+//! while the others could do without this member, and to one member at a time. A leader hands its
+//! office over first. The only voter has nobody to ask.
+//! Must not know: which bytes are damaged, how a snapshot travels.
+
+use crate::core::{Core, Healing};
+use crate::peer::PeerMessage;
+use crate::types::CanStop;
+use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
+
+/// First pause between two requests for a history, ms; doubles up to the maximum.
+const ASK_MS_MIN: u64 = 1_000;
+const ASK_MS_MAX: u64 = 256_000;
+
+impl Core {
+    pub fn maybe_heal(&mut self) {
+        if self.exchanging {
+            return;
+        }
+        let Some(damage) = self.store().reader().damage() else {
+            if self.healing.take().is_some() {
+                mark!("history: replaced while running");
+                self.counts.history_replaced += 1;
+                tracing::info!("the damaged history was replaced by that of the leader");
+            }
+            return;
+        };
+        let (now_ms, is_alone) = (self.now_ms, self.is_only_voter());
+        if self.healing.is_none() {
+            if is_alone {
+                tracing::error!(
+                    damage,
+                    "the history of the only voter is damaged, and there is no other member to fetch \
+                     it from. What is whole is served, and nothing else. Restore a backup into an \
+                     empty directory"
+                );
+            } else {
+                tracing::error!(
+                    damage,
+                    "the history of this member is damaged; it is fetched again from the leader. What \
+                     is whole is served meanwhile"
+                );
+            }
+        }
+        let is_repairing = self.is_repairing();
+        let healing = self.healing.get_or_insert(Healing {
+            ask_ms: now_ms,
+            pause_ms: ASK_MS_MIN,
+        });
+        if is_alone || now_ms < healing.ask_ms || is_repairing {
+            return;
+        }
+        healing.ask_ms = now_ms + healing.pause_ms;
+        healing.pause_ms = (healing.pause_ms * 2).min(ASK_MS_MAX);
+        if self.leads() {
+            mark!("history: damaged on the leader");
+            self.hand_over();
+        } else {
+            self.ask_for_history();
+        }
+    }
+
+    pub fn is_only_voter(&self) -> bool {
+        let us = self.raft.id();
+        let mut voters = self.raft.membership().all_voters();
+        voters.all(|voter| voter == us)
+    }
+
+    fn ask_for_history(&mut self) {
+        if let Some(leader) = self.raft.leader() {
+            let at_least = self.log_base();
+            self.send(leader.0, PeerMessage::HistoryWanted { at_least });
+        }
+    }
+
+    /// The last entry that is no longer in the log in memory.
+    fn log_base(&self) -> LogIndex {
+        LogIndex(self.raft.status().first.0 - 1)
+    }
+
+    /// A member asks for a history: as leader we send a snapshot, if the others can do without it.
+    pub(super) fn history_wanted(&mut self, by: u64, at_least: LogIndex) {
+        match self.can_stop(by) {
+            Ok(verdict) if verdict.allowed => self.effects.histories.push(SnapshotWanted {
+                to: MemberId(by),
+                term: self.raft.term(),
+                at_least,
+            }),
+            Ok(CanStop { reason, .. }) => tracing::warn!(
+                member = %MemberId(by),
+                reason,
+                "a member asks for a snapshot in the place of its damaged history, and has to wait"
+            ),
+            // Whoever leads by now will be asked.
+            Err(_) => {}
+        }
+    }
+
+    /// Whether a state that ends with `last` can take the place of a damaged one: it holds nothing
+    /// that is not here, and the log in memory has all that it lacks.
+    pub(super) fn can_replace_history(&self, last: EntryId) -> bool {
+        let is_damaged = !self.is_repairing() && self.store().reader().damage().is_some();
+        let is_ours = self.raft.term_at(last.index) == Some(last.term);
+        is_damaged && is_ours && last.index <= self.applied().index
+    }
+}

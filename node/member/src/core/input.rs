@@ -1,0 +1,99 @@
+//! All that the core is told, besides the time and what became of its effects.
+//!
+//! Must not know: who produces an input.
+
+use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
+use crate::reply::Reply;
+use crate::types::{AdminError, Bootstrap, CanStop, Join, MembershipView, Recover, RequestError};
+use quorate_kv as kv;
+use quorate_raft::Term;
+use std::sync::Arc;
+
+pub type ProposeReply = Reply<Result<kv::Applied, RequestError>>;
+pub type ReadReply = Reply<Result<(), RequestError>>;
+/// The ms that remain; `None` when the leader cannot say, or does not answer.
+pub type LeaseReply = Reply<Option<u64>>;
+pub type AdminReply<T> = Reply<Result<T, AdminError>>;
+
+pub enum Input {
+    Propose {
+        /// Our own counter in the command's request ID.
+        counter: u64,
+        command: Arc<[u8]>,
+        reply: ProposeReply,
+    },
+    /// A client of this node wants a linearizable point.
+    Read { reply: ReadReply },
+    Lease {
+        question: LeaseQuestion,
+        reply: LeaseReply,
+    },
+    /// A call of the admin service or of etcd's Cluster service.
+    Admin(AdminCall),
+    /// Messages of one peer, in order.
+    Messages {
+        from: u64,
+        messages: Vec<PeerMessage>,
+    },
+    /// Commands that a peer has forwarded may not reach the log.
+    ForwardRefused {
+        from: u64,
+        term: Term,
+        why: ForwardRefusal,
+        /// The peer's own counters of the commands.
+        counters: Vec<u64>,
+    },
+    PeerRefused {
+        /// Who we were then: a directory that joins anew is another member.
+        member: u64,
+        by: u64,
+        why: HelloRefusal,
+    },
+}
+
+pub enum AdminCall {
+    Bootstrap {
+        bootstrap: Bootstrap,
+        reply: AdminReply<()>,
+    },
+    Join {
+        join: Join,
+        reply: AdminReply<()>,
+    },
+    /// Begin a later epoch alone.
+    Recover {
+        recover: Recover,
+        reply: AdminReply<()>,
+    },
+    /// Change the membership.
+    Change {
+        request: MemberRequest,
+        reply: AdminReply<MembershipView>,
+    },
+    TransferLeader {
+        to: Option<u64>,
+        reply: AdminReply<u64>,
+    },
+    CanStop {
+        id: u64,
+        reply: AdminReply<CanStop>,
+    },
+    Membership {
+        reply: AdminReply<MembershipView>,
+    },
+}
+
+impl AdminCall {
+    pub fn refuse(self, error: &AdminError) {
+        match self {
+            Self::Bootstrap { reply, .. }
+            | Self::Join { reply, .. }
+            | Self::Recover { reply, .. } => reply.send(Err(error.clone())),
+            Self::Change { reply, .. } | Self::Membership { reply } => {
+                reply.send(Err(error.clone()))
+            }
+            Self::TransferLeader { reply, .. } => reply.send(Err(error.clone())),
+            Self::CanStop { reply, .. } => reply.send(Err(error.clone())),
+        }
+    }
+}

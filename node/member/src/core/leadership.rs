@@ -1,0 +1,177 @@
+//! Handing leadership over, and whether a member may stop.
+//!
+//! Must not know: who asked, how answers travel.
+
+use crate::core::calls::RunningTransfer;
+use crate::core::input::AdminReply;
+use crate::core::{Core, PROMOTE_LAG_MAX};
+use crate::types::{AdminError, CanStop};
+use quorate_raft::{MemberId, PeerStatus, TransferError, mark};
+
+impl Core {
+    pub(super) fn transfer(&mut self, to: Option<u64>, reply: AdminReply<u64>) {
+        if !self.leads() {
+            return reply.send(Err(AdminError::NotLeader));
+        }
+        if self.calls.transfer.is_some() {
+            return reply.send(Err(AdminError::ChangePending));
+        }
+        let Some(to) = to.map(MemberId).or_else(|| self.best_successor()) else {
+            return reply.send(Err(AdminError::BadTransferee));
+        };
+        match self.raft.transfer_leadership(to, &mut self.out) {
+            Ok(()) => {
+                let since_ms = self.now_ms;
+                self.calls.transfer = Some(RunningTransfer {
+                    to,
+                    reply,
+                    since_ms,
+                });
+            }
+            Err(TransferError::AlreadyLeader) => reply.send(Ok(to.0)),
+            Err(TransferError::NotLeader(_)) => reply.send(Err(AdminError::NotLeader)),
+            Err(TransferError::NotVoter(_)) => reply.send(Err(AdminError::BadTransferee)),
+            Err(TransferError::Running(_)) => reply.send(Err(AdminError::ChangePending)),
+        }
+    }
+
+    /// The voter that holds most and answers.
+    pub(super) fn best_successor(&self) -> Option<MemberId> {
+        let voters = &self.raft.membership().voters;
+        let status = self.raft.status();
+        let others = status.peers.iter().filter(|peer| peer.id != status.id);
+        let able = others.filter(|peer| {
+            voters.contains(&peer.id) && !peer.repairing && self.connected.contains_key(&peer.id.0)
+        });
+        let silence = |peer: &PeerStatus| peer.silent_ticks.map_or(u32::MAX, |ticks| ticks / 10);
+        able.max_by_key(|peer| (std::cmp::Reverse(silence(peer)), peer.matched))
+            .map(|peer| peer.id)
+    }
+
+    /// Whether a quorum of voters is connected, this member counted where it is one.
+    pub(super) fn reaches_quorum(&self) -> bool {
+        let membership = self.raft.membership();
+        let reached = |id: &&MemberId| **id == self.raft.id() || self.connected.contains_key(&id.0);
+        [&membership.voters, &membership.outgoing]
+            .into_iter()
+            .filter(|voters| !voters.is_empty())
+            .all(|voters| voters.iter().filter(reached).count() > voters.len() / 2)
+    }
+
+    pub(super) fn transfer_observed(&mut self, leader: Option<MemberId>) {
+        self.calls_after_leader_change(leader);
+        let Some(leader) = leader else { return };
+        if let Some(transfer) = self.calls.transfer.take() {
+            let arrived = transfer.to == leader;
+            transfer.reply.send(if arrived {
+                Ok(leader.0)
+            } else {
+                Err(AdminError::TransferTimeout)
+            });
+        }
+    }
+
+    pub(super) fn transfer_aborted(&mut self) {
+        if let Some(transfer) = self.calls.transfer.take() {
+            transfer.reply.send(Err(AdminError::TransferTimeout));
+        }
+    }
+
+    /// Whether the voters that answer and hold what is committed are a quorum without `id`.
+    pub(super) fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
+        if !self.leads() {
+            return Err(AdminError::NotLeader);
+        }
+        let status = self.raft.status();
+        let voters = &self.raft.membership().voters;
+        if !voters.contains(&MemberId(id)) {
+            return Ok(CanStop {
+                allowed: true,
+                reason: String::new(),
+            });
+        }
+        let silent_ms_max = 2 * self.config.election_ms;
+        let is_healthy = |peer: &PeerStatus| {
+            let silent_ms = peer
+                .silent_ticks
+                .map(|ticks| u64::from(ticks) * self.config.tick_ms);
+            silent_ms.is_some_and(|silent_ms| silent_ms <= silent_ms_max)
+                && !peer.repairing
+                && peer.matched.0 + PROMOTE_LAG_MAX >= status.commit.0
+        };
+        let healthy = |voter: &&MemberId| {
+            let mut peers = status.peers.iter();
+            **voter == status.id || peers.any(|peer| peer.id == **voter && is_healthy(peer))
+        };
+        let answering: Vec<&MemberId> = voters.iter().filter(healthy).collect();
+        let left = answering.iter().filter(|voter| voter.0 != id).count();
+        let needed = voters.len() / 2 + 1;
+        // With one or two voters no member can ever be spared: then all must be there to come back
+        // to.
+        let small = voters.len() <= 2 && answering.len() == voters.len();
+        if left >= needed || small {
+            return Ok(CanStop {
+                allowed: true,
+                reason: String::new(),
+            });
+        }
+        mark!("stop: would cost the quorum");
+        let reason = format!(
+            "without member {id:x}, {left} of {} voters would be healthy and {needed} are needed",
+            voters.len()
+        );
+        Ok(CanStop {
+            allowed: false,
+            reason,
+        })
+    }
+
+    /// Begins to hand leadership to the most suitable voter that is connected, if there is any.
+    pub fn hand_over(&mut self) -> bool {
+        let Some(to) = self.best_successor() else {
+            return false;
+        };
+        match self.raft.transfer_leadership(to, &mut self.out) {
+            Ok(()) => true,
+            Err(error) => {
+                tracing::warn!(%error, "leadership is not handed over");
+                false
+            }
+        }
+    }
+
+    /// Whether this member, which is stopping, does not lead any more, or has nobody to lead on.
+    ///
+    /// The successor may be stopping as well. Once it has gone away the next one is asked, and when
+    /// all have, waiting would serve nobody: without a quorum nothing can be committed either.
+    fn has_handed_over(&mut self) -> bool {
+        if !self.leads() {
+            return true;
+        }
+        match self.raft.status().transferring_to {
+            Some(to) if self.connected.contains_key(&to.0) => return false,
+            Some(to) => {
+                tracing::info!(%to, "the successor has gone away");
+                self.raft.abandon_transfer(&mut self.out);
+            }
+            None => {}
+        }
+        !self.hand_over()
+    }
+
+    /// Takes no more requests, and hands leadership over.
+    pub fn begin_stop(&mut self) {
+        self.stopping = true;
+        if self.leads() {
+            self.hand_over();
+        }
+    }
+
+    /// Whether a member that is stopping has handed over, and nothing that was accepted is left to
+    /// finish, or nothing of it can be: what waits is then answered with an error that leaves open
+    /// whether it has happened.
+    pub fn may_end(&mut self) -> bool {
+        let is_drained = self.proposals.len() == 0 && self.reads.len() == 0;
+        self.has_handed_over() && (is_drained || !self.reaches_quorum())
+    }
+}

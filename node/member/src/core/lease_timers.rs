@@ -1,0 +1,182 @@
+//! When each lease ends, by the clock of this member.
+//!
+//! Every member notes that when it applies what the log says of a lease, which is never earlier
+//! than it was true. Only the leader acts on it. Must not know: Raft, keys.
+
+use quorate_kv::{Lease, LeaseId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// An active lease becomes idle after half of its TTL without a keep-alive, or after this long.
+const ACTIVE_MS_MAX: u64 = 60_000;
+/// How often the log is told what remains of an idle lease, for members that restart.
+const CHECKPOINT_MS: u64 = 300_000;
+/// Leases that end within so long end together, in the order of their IDs: neighbours in every map.
+const TOGETHER_MS: u64 = 100;
+
+struct Timer {
+    ttl_ms: u64,
+    ends_ms: u64,
+    /// Its place in `due`.
+    due_ms: u64,
+    /// As the log says.
+    is_active: bool,
+    /// We have proposed a checkpoint of it that is not applied yet.
+    is_proposed: bool,
+}
+
+impl Timer {
+    fn idle_at_ms(&self) -> u64 {
+        self.ends_ms.saturating_sub(self.ttl_ms) + (self.ttl_ms / 2).min(ACTIVE_MS_MAX)
+    }
+
+    fn schedule(&mut self, now_ms: u64) -> u64 {
+        self.due_ms = if self.is_active {
+            self.idle_at_ms()
+        } else {
+            let due_ms = self.ends_ms.min(now_ms + CHECKPOINT_MS);
+            due_ms.next_multiple_of(TOGETHER_MS)
+        };
+        self.due_ms
+    }
+}
+
+/// The first moment, in whole ms, by which `ms` have certainly passed.
+fn after(now_ms: u64, ms: u64) -> u64 {
+    (now_ms + 1).saturating_add(ms)
+}
+
+#[derive(Default)]
+pub struct LeaseTimers {
+    timers: BTreeMap<LeaseId, Timer>,
+    /// When each is looked at next. A keep-alive leaves this alone.
+    due: BTreeSet<(u64, LeaseId)>,
+}
+
+impl LeaseTimers {
+    /// Takes what the log says of a lease.
+    pub fn set(&mut self, id: LeaseId, lease: Option<Lease>, now_ms: u64) {
+        if let Some(before) = self.timers.remove(&id) {
+            self.due.remove(&(before.due_ms, id));
+        }
+        let Some(lease) = lease else { return };
+        let mut timer = Timer {
+            ttl_ms: lease.ttl_ms(),
+            ends_ms: after(now_ms, lease.remaining_ms.unwrap_or(lease.ttl_ms())),
+            due_ms: 0,
+            is_active: lease.remaining_ms.is_none(),
+            is_proposed: false,
+        };
+        self.due.insert((timer.schedule(now_ms), id));
+        self.timers.insert(id, timer);
+    }
+
+    /// This member leads now. Its predecessor may have renewed any active lease a moment ago, and
+    /// the holders of the others get `grace_ms` to find the new leader.
+    pub fn take_over(&mut self, now_ms: u64, grace_ms: u64) {
+        let due = self.timers.iter_mut().map(|(id, timer)| {
+            let least_ms = if timer.is_active {
+                timer.ttl_ms
+            } else {
+                grace_ms
+            };
+            timer.ends_ms = timer.ends_ms.max(after(now_ms, least_ms));
+            timer.is_proposed = false;
+            (timer.schedule(now_ms), *id)
+        });
+        self.due = due.collect();
+    }
+
+    /// Gives an active lease its whole TTL again, and returns that.
+    pub fn renew(&mut self, id: LeaseId, now_ms: u64) -> Option<u64> {
+        let timer = self.timers.get_mut(&id);
+        let timer = timer.filter(|timer| timer.is_active && !timer.is_proposed)?;
+        timer.ends_ms = after(now_ms, timer.ttl_ms);
+        Some(timer.ttl_ms)
+    }
+
+    pub fn remaining_ms(&self, id: LeaseId, now_ms: u64) -> Option<u64> {
+        let timer = self.timers.get(&id)?;
+        Some(
+            timer
+                .ends_ms
+                .saturating_sub(now_ms)
+                .min(timer.ttl_ms.saturating_sub(1)),
+        )
+    }
+
+    /// The next lease of which the log must be told, and what remains of it.
+    pub fn pop_due(&mut self, now_ms: u64) -> Option<(LeaseId, u64)> {
+        while self.due.first()?.0 <= now_ms {
+            let (_, id) = self.due.pop_first()?;
+            let timer = self.timers.get_mut(&id)?;
+            if !timer.is_active || timer.idle_at_ms() <= now_ms {
+                timer.is_proposed = true;
+                return Some((id, timer.ends_ms.saturating_sub(now_ms)));
+            }
+            self.due.insert((timer.schedule(now_ms), id));
+        }
+        None
+    }
+
+    /// Undoes [`LeaseTimers::pop_due`]: nothing could be proposed.
+    pub fn put_back(&mut self, id: LeaseId) {
+        if let Some(timer) = self.timers.get_mut(&id) {
+            timer.is_proposed = false;
+            self.due.insert((timer.due_ms, id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_raft::LogIndex;
+
+    const ID: LeaseId = LeaseId(7);
+
+    fn lease_of(ttl: u64, remaining_ms: Option<u64>) -> LeaseTimers {
+        let (mut timers, written) = (LeaseTimers::default(), LogIndex(1));
+        timers.set(
+            ID,
+            Some(Lease {
+                ttl,
+                remaining_ms,
+                written,
+            }),
+            0,
+        );
+        timers
+    }
+
+    #[test]
+    fn a_lease_that_is_kept_alive_never_reaches_the_log() {
+        let mut timers = lease_of(9, None);
+        for now_ms in (0..=900_000).step_by(3000) {
+            assert_eq!(timers.pop_due(now_ms), None);
+            assert_eq!(timers.renew(ID, now_ms), Some(9000));
+        }
+        assert_eq!(timers.pop_due(905_001), Some((ID, 4000)));
+        assert_eq!(
+            timers.renew(ID, 905_002),
+            None,
+            "the log is about to say otherwise"
+        );
+    }
+
+    #[test]
+    fn a_new_leader_keeps_the_time_of_an_idle_lease_and_restarts_an_active_one() {
+        for (remaining_ms, expected_ms) in [(Some(60_000), 10_001), (Some(5), 2001), (None, 59_999)]
+        {
+            let mut timers = lease_of(60, remaining_ms);
+            timers.take_over(50_000, 2000);
+            assert_eq!(timers.remaining_ms(ID, 50_000), Some(expected_ms));
+        }
+    }
+
+    #[test]
+    fn a_long_lease_is_checkpointed_for_members_that_restart() {
+        let mut timers = lease_of(3600, Some(3_600_000));
+        assert_eq!(timers.pop_due(CHECKPOINT_MS - 1), None);
+        assert_eq!(timers.pop_due(CHECKPOINT_MS + 1), Some((ID, 3_300_000)));
+    }
+}

@@ -1,0 +1,283 @@
+//! The leader keeps the time of leases: it renews them without the log, and proposes their expiry.
+//! A follower hands it the questions that have gathered in one message.
+//!
+//! An answer counts when a read barrier that began with its question is passed in the same term.
+//! Any later leader then takes over after the client's request came, and gives an active lease a
+//! whole TTL from there on.
+
+use crate::core::Core;
+use crate::core::input::LeaseReply;
+use crate::core::lease_timers::LeaseTimers;
+use crate::peer::{LeaseQuestion, PeerMessage};
+use crate::reply::{Answer, Reply};
+use crate::types::RequestError;
+use quorate_kv::{Command, LeaseId, LeaseOp, Op, RequestId};
+use quorate_raft::{EntryId, Term, mark};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Leases and keys that end with one entry, unless one lease has more keys. One entry is being
+/// committed at a time, so that clients' writes get between them.
+const CHECKPOINT_WORK_MAX: usize = 768;
+/// A member that is silent for longer is not waited for.
+const AWAY_TICKS: u32 = 4;
+const MESSAGE_QUESTIONS_MAX: usize = 4096;
+
+/// After several keep-alives at once, the next ones gather for so long: they have seconds to spare.
+const GATHERING_US: u64 = 10_000;
+/// The same when somebody waits for the answer in order to go on.
+const HURRIED_US: u64 = 1000;
+
+struct Gathering {
+    since_us: u64,
+    /// What was asked about last. Whoever renews it again so soon does that in a loop.
+    before: BTreeSet<i64>,
+    is_hurried: bool,
+}
+
+/// Questions that were asked together.
+struct Asked {
+    term: Term,
+    since_ms: u64,
+    /// Whoever is dropped hears "unknown".
+    replies: Vec<LeaseReply>,
+    answers: Option<Vec<Option<u64>>>,
+    barrier: Answer<Result<(), RequestError>>,
+}
+
+#[derive(Default)]
+pub struct Leases {
+    /// `None` until the first turn with this state.
+    timers: Option<LeaseTimers>,
+    /// The term in which this member has taken over the timers.
+    led: Option<Term>,
+    /// Our last checkpoint.
+    proposed: EntryId,
+    /// It was full, so the next one does not wait for a tick.
+    has_backlog: bool,
+    unasked: Vec<(LeaseQuestion, LeaseReply)>,
+    gathering: Option<Gathering>,
+    asked: BTreeMap<u64, Asked>,
+}
+
+impl Leases {
+    pub fn ask(&mut self, question: LeaseQuestion, reply: LeaseReply) {
+        if let Some(it) = &mut self.gathering {
+            it.is_hurried = it.is_hurried || !question.renews || it.before.contains(&question.id);
+        }
+        self.unasked.push((question, reply));
+    }
+
+    pub fn answered(&mut self, call: u64, answers: Vec<Option<u64>>) {
+        if let Some(asked) = self.asked.get_mut(&call) {
+            asked.answers = Some(answers);
+        }
+    }
+
+    /// Hands out the answers whose barrier has been passed.
+    pub fn settle(&mut self, term: Term) {
+        self.asked.retain(|_, asked| {
+            let Some(answers) = &asked.answers else {
+                return asked.term == term;
+            };
+            let passed = asked.barrier.try_recv();
+            if passed == Ok(Ok(())) && asked.term == term {
+                for (reply, answer) in asked.replies.drain(..).zip(answers) {
+                    reply.send(*answer);
+                }
+            }
+            passed.is_err()
+        });
+    }
+
+    pub fn due_us(&self) -> Option<u64> {
+        let it = self.gathering.as_ref()?;
+        Some(
+            it.since_us
+                + if it.is_hurried {
+                    HURRIED_US
+                } else {
+                    GATHERING_US
+                },
+        )
+    }
+
+    /// Another state has taken the place of ours.
+    pub fn reset(&mut self) {
+        (self.timers, self.led) = (None, None);
+    }
+}
+
+impl Core {
+    /// Has the timers follow what was applied.
+    pub(super) fn follow_leases(&mut self) {
+        let changes = self.store.take_lease_changes();
+        self.counts.leases_ended += changes.iter().filter(|(_, it)| it.is_none()).count() as u64;
+        if let Some(timers) = &mut self.leases.timers {
+            for (id, lease) in changes {
+                timers.set(id, lease, self.now_ms);
+            }
+            return;
+        }
+        let timers = self.leases.timers.insert(LeaseTimers::default());
+        for (id, lease) in self.store.reader().leases() {
+            timers.set(id, Some(lease), self.now_ms);
+        }
+    }
+
+    fn awaits_checkpoint(&self) -> bool {
+        let proposed = self.leases.proposed;
+        proposed.term == self.raft.term() && proposed.index > self.applied().index
+    }
+
+    /// The timers, if this member leads `term` and has applied all checkpoints of its predecessors.
+    fn own_timers(&mut self, term: Term) -> Option<&mut LeaseTimers> {
+        if !self.leads_in(term) || self.applied().term != term || self.exchanging {
+            return None;
+        }
+        if self.leases.led != Some(term) {
+            if self.awaits_checkpoint() {
+                return None;
+            }
+            let grace_ms = 2 * self.config.election_ms;
+            self.leases
+                .timers
+                .as_mut()?
+                .take_over(self.now_ms, grace_ms);
+            self.leases.led = Some(term);
+        }
+        self.leases.timers.as_mut()
+    }
+
+    pub(super) fn answer_leases(
+        &mut self,
+        term: Term,
+        questions: Vec<LeaseQuestion>,
+    ) -> Vec<Option<u64>> {
+        let (now_ms, mut timers) = (self.now_ms, self.own_timers(term));
+        let answer = |LeaseQuestion { id, renews }| {
+            if renews {
+                timers.as_mut()?.renew(LeaseId(id), now_ms)
+            } else {
+                timers.as_ref()?.remaining_ms(LeaseId(id), now_ms)
+            }
+        };
+        questions.into_iter().map(answer).collect()
+    }
+
+    /// Asks the questions that have gathered, when a round of reads can begin with them.
+    pub(super) fn flush_leases(&mut self) {
+        if self.leads() && self.leases.has_backlog && self.all_keep_up() {
+            self.checkpoint_leases();
+        }
+        let (leases, now_us) = (&mut self.leases, self.now_us);
+        if leases.due_us().is_some_and(|due_us| now_us < due_us) {
+            return;
+        }
+        leases.gathering = None;
+        if !self.reads.has_room() {
+            return;
+        }
+        let mut unasked = std::mem::take(&mut leases.unasked);
+        leases.gathering = (unasked.len() > 1).then(|| Gathering {
+            since_us: now_us,
+            before: unasked.iter().map(|(question, _)| question.id).collect(),
+            is_hurried: false,
+        });
+        while let Some(leader) = self.raft.leader().filter(|_| !unasked.is_empty()) {
+            let count = unasked.len().min(MESSAGE_QUESTIONS_MAX);
+            let (questions, replies) = unasked.drain(..count).unzip();
+            self.ask_leader(leader.0, questions, replies);
+        }
+    }
+
+    /// Whether those who answer have the last checkpoint. A quorum alone would leave the slowest
+    /// behind, and with it the writes of its clients. A tick does not wait for this.
+    fn all_keep_up(&self) -> bool {
+        let peers = self.raft.status().peers;
+        peers.iter().all(|peer| {
+            let is_away = peer.silent_ticks.is_none_or(|it| it > AWAY_TICKS);
+            let is_excused = is_away || peer.snapshotting || peer.repairing;
+            is_excused || peer.matched >= self.leases.proposed.index
+        })
+    }
+
+    fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
+        let (term, (passed, barrier)) = (self.raft.term(), Reply::channel());
+        self.reads.add(passed, self.now_ms);
+        self.next_own += 1;
+        let call = self.next_own;
+        let answers = if self.leads() {
+            Some(self.answer_leases(term, questions))
+        } else {
+            let message = PeerMessage::Leases {
+                term,
+                call,
+                questions,
+            };
+            self.send(leader, message);
+            None
+        };
+        let asked = Asked {
+            term,
+            since_ms: self.now_ms,
+            replies,
+            answers,
+            barrier,
+        };
+        self.leases.asked.insert(call, asked);
+    }
+
+    pub(super) fn tick_leases(&mut self) {
+        let oldest_ms = self.now_ms.saturating_sub(self.config.election_ms);
+        self.leases
+            .asked
+            .retain(|_, asked| asked.since_ms >= oldest_ms);
+        self.follow_leases();
+        self.checkpoint_leases();
+    }
+
+    /// Proposes what remains of the leases that are due. Straight to the log: unlike a client's
+    /// proposal, this must not be repeated in another term.
+    fn checkpoint_leases(&mut self) {
+        // The next one is synced while this turn applies the last.
+        let is_next = self.leases.proposed.index <= self.raft.commit() && !self.has_committed();
+        if self.awaits_checkpoint() && !is_next {
+            return;
+        }
+        let (now_ms, reader) = (self.now_ms, self.store.reader());
+        let Some(timers) = self.own_timers(self.raft.term()) else {
+            return;
+        };
+        let (mut due, mut work) = (Vec::new(), 0);
+        while work < CHECKPOINT_WORK_MAX
+            && let Some((id, remaining_ms)) = timers.pop_due(now_ms)
+        {
+            work += 1 + if remaining_ms == 0 {
+                reader.count_lease_keys(id, CHECKPOINT_WORK_MAX)
+            } else {
+                0
+            };
+            due.push((id, remaining_ms));
+        }
+        self.leases.has_backlog = false;
+        if due.is_empty() {
+            return;
+        }
+        let (seen, remaining) = (self.applied().index, due.clone());
+        let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
+        let command = Command {
+            stamp_ms: self.unix_ms,
+            ..Command::new(RequestId::default(), op)
+        };
+        if let Ok(entry) = self
+            .raft
+            .propose(&mut vec![command.encode()], &mut self.out)
+        {
+            (self.leases.proposed, self.leases.has_backlog) = (entry, work >= CHECKPOINT_WORK_MAX);
+            self.counts.leases_expired += due.iter().filter(|(_, ms)| *ms == 0).count() as u64;
+        } else if let Some(timers) = &mut self.leases.timers {
+            mark!("lease: a checkpoint cannot be proposed");
+            due.into_iter().for_each(|(id, _)| timers.put_back(id));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What becomes of Raft's [`Output`]: effects for the driver, answers to reads, and log lines.
+//!
+//! `collect` takes everything out of an `Output`, field by field, without `..`: a new field does
+//! not compile until somebody decides what becomes of it. What depends on a sync waits here until
+//! the driver reports it. Must not know: how bytes reach disk or peers.
+
+use crate::core::Core;
+use crate::core::effects::Effects;
+use crate::peer::PeerMessage;
+use quorate_raft::{Notice, Output, ReadFloor, ReadOutcome, RoleKind};
+
+/// A quorum round of reads that takes longer is counted as slow, as in etcd.
+const SLOW_READ_MS: u64 = 500;
+
+impl Core {
+    /// Moves what the core asks for into effects; returns whether there was anything.
+    pub fn collect(&mut self) -> bool {
+        let Output {
+            persist,
+            messages,
+            after_persist,
+            apply,
+            reads,
+            snapshots,
+            notices,
+        } = std::mem::take(&mut self.out);
+        let some = !(persist.is_empty()
+            && messages.is_empty()
+            && after_persist.is_empty()
+            && apply.is_empty()
+            && reads.is_empty()
+            && snapshots.is_empty()
+            && notices.is_empty());
+        self.effects.persist.extend(persist);
+        self.counts.sent += messages.len() as u64;
+        for envelope in messages {
+            self.effects
+                .send
+                .push((envelope.to.0, PeerMessage::Raft(envelope)));
+        }
+        self.after_persist.extend(after_persist);
+        while let Some((id, _)) = self.after_persist.front()
+            && *id <= self.durable_persist
+            && let Some((_, envelope)) = self.after_persist.pop_front()
+        {
+            self.effects
+                .send
+                .push((envelope.to.0, PeerMessage::Raft(envelope)));
+        }
+        self.to_apply.extend(apply);
+        self.end_rounds(reads);
+        self.effects.snapshots.extend(snapshots);
+        for notice in notices {
+            self.notice(&notice);
+        }
+        some
+    }
+
+    /// Makes room for the next round in this very turn. One that was refused is repeated in a later
+    /// turn, and not as fast as it is refused.
+    pub(super) fn end_confirmed_rounds(&mut self) {
+        let is_confirmed = |it: &mut ReadFloor| it.outcome != ReadOutcome::Dropped;
+        let confirmed = self.out.reads.extract_if(.., is_confirmed).collect();
+        self.end_rounds(confirmed);
+    }
+
+    fn end_rounds(&mut self, reads: Vec<ReadFloor>) {
+        let applied = self.applied().index;
+        for ReadFloor { read, outcome } in reads {
+            match outcome {
+                ReadOutcome::Floor(floor) => {
+                    let age_ms = self.reads.round_age_ms(read, self.now_ms);
+                    self.counts.slow_reads += u64::from(age_ms >= SLOW_READ_MS);
+                    self.reads.confirm(read, floor, applied);
+                }
+                ReadOutcome::Dropped => {
+                    self.counts.reads_dropped += 1;
+                    self.reads.retry(read);
+                }
+            }
+        }
+    }
+
+    pub fn take_effects(&mut self) -> Effects {
+        self.leases.settle(self.raft.term());
+        let is_in_a_run = self.leads() && self.batching.is_in_a_run(self.now_us);
+        self.announcing
+            .sift(&mut self.effects.send, is_in_a_run, self.now_us);
+        if self.is_cut_off() {
+            for (_, message) in std::mem::take(&mut self.effects.send) {
+                self.take_back(message);
+            }
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    fn notice(&mut self, notice: &Notice) {
+        match notice {
+            Notice::RoleChanged {
+                from,
+                to,
+                term,
+                why,
+            } => {
+                tracing::info!(?from, ?to, %term, ?why, "role changed");
+                if *to == RoleKind::PreCandidate {
+                    self.counts.campaigns += 1;
+                }
+                if *from == RoleKind::Leader {
+                    self.refuse_calls_of_lost_leadership();
+                }
+            }
+            Notice::LeaderChanged { leader, term } => {
+                match leader {
+                    Some(leader) => tracing::info!(%leader, %term, "leader"),
+                    None => tracing::info!(%term, "no leader"),
+                }
+                self.leader_changed();
+                self.transfer_observed(*leader);
+            }
+            Notice::TransferAborted { to } => {
+                tracing::warn!(%to, "leadership transfer given up");
+                self.transfer_aborted();
+            }
+            Notice::VoteRefused { candidate, why } => {
+                tracing::debug!(%candidate, ?why, "vote refused");
+            }
+            Notice::MembershipChanged { index, rolled_back } => {
+                tracing::info!(%index, rolled_back, "membership in force");
+                self.was_voter |= self.votes();
+                self.effects.peers_changed = true;
+            }
+            Notice::LogCut { from } => tracing::info!(%from, "conflicting end of the log cut"),
+            Notice::MessageIgnored { from, what } => tracing::debug!(%from, what, "ignored"),
+            Notice::SnapshotInstalled { last } => tracing::info!(%last, "snapshot installed"),
+        }
+    }
+}

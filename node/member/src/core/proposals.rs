@@ -1,0 +1,381 @@
+//! Proposals on their way to the log: those of this node's clients, by their counter, and those
+//! that followers have handed to it.
+//!
+//! A proposal is *unsent*, or *sent in a term*. Log entries of one term are never created in a
+//! later one, and a follower's proposals name the term they are meant for: so when an entry of a
+//! newer term is applied here, everything sent in an older term and not applied yet will never be.
+//! It is a definite "no", and may be proposed again without any risk of a second execution (N4).
+//! Must not know: Raft's rules beyond that, sockets.
+
+use crate::core::input::ProposeReply;
+use crate::types::RequestError;
+use quorate_kv::Applied;
+use quorate_kv::command::stamp;
+use quorate_raft::{Term, mark};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// Proposals of this node that wait for an answer. Beyond, new ones get `TooManyRequests`.
+pub const PROPOSALS_MAX: usize = 65_536;
+/// Payload bytes of followers' proposals that wait for room. Beyond, they are refused as busy.
+const FORWARDED_BYTES_MAX: usize = 64 << 20;
+
+pub enum Waiter {
+    Client(ProposeReply),
+    Nobody,
+}
+
+struct Proposal {
+    command: Arc<[u8]>,
+    waiter: Waiter,
+    since_ms: u64,
+    /// In which term it was sent; `None` while unsent.
+    sent: Option<Term>,
+}
+
+#[derive(Default)]
+pub struct Proposals {
+    all: BTreeMap<u64, Proposal>,
+    /// Counters of the unsent ones, in the order in which they go.
+    unsent: BTreeSet<u64>,
+}
+
+impl Proposals {
+    pub fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub fn contains(&self, counter: u64) -> bool {
+        self.all.contains_key(&counter)
+    }
+
+    pub fn unsent_len(&self) -> usize {
+        self.unsent.len()
+    }
+
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    pub fn add(&mut self, counter: u64, command: Arc<[u8]>, waiter: Waiter, now_ms: u64) {
+        self.unsent.insert(counter);
+        self.all.insert(
+            counter,
+            Proposal {
+                command,
+                waiter,
+                since_ms: now_ms,
+                sent: None,
+            },
+        );
+    }
+
+    /// Unsent commands from the front, up to `bytes_max` but at least one. Whoever proposes them
+    /// gives the time, ms since 1970, to be filled in.
+    pub fn unsent(&mut self, bytes_max: usize, proposed_ms: Option<u64>) -> Vec<(u64, Arc<[u8]>)> {
+        let mut bytes = 0;
+        let mut found = Vec::new();
+        for counter in &self.unsent {
+            let Some(proposal) = self.all.get_mut(counter) else {
+                continue;
+            };
+            bytes += proposal.command.len();
+            if bytes > bytes_max && !found.is_empty() {
+                break;
+            }
+            if let Some(unix_ms) = proposed_ms {
+                stamp(&mut proposal.command, unix_ms);
+            }
+            found.push((*counter, Arc::clone(&proposal.command)));
+        }
+        found
+    }
+
+    pub fn mark_sent(&mut self, counters: impl Iterator<Item = u64>, term: Term) {
+        for counter in counters {
+            self.unsent.remove(&counter);
+            if let Some(proposal) = self.all.get_mut(&counter) {
+                proposal.sent = Some(term);
+            }
+        }
+    }
+
+    /// These, sent in `term`, did not reach the log, for certain: they go again. What was sent
+    /// again in a later term meanwhile stays with the leader of that term.
+    pub fn mark_unsent(&mut self, counters: impl IntoIterator<Item = u64>, term: Term) {
+        for counter in counters {
+            if let Some(proposal) = self.all.get_mut(&counter)
+                && proposal.sent == Some(term)
+            {
+                proposal.sent = None;
+                self.unsent.insert(counter);
+            }
+        }
+    }
+
+    pub fn refuse(&mut self, counters: Vec<u64>, term: Term, why: &RequestError) {
+        for counter in counters {
+            let proposal = self.all.get(&counter);
+            if proposal.is_some_and(|proposal| proposal.sent == Some(term)) {
+                self.answer(counter, Err(why.clone()));
+            }
+        }
+    }
+
+    /// An entry of `term` was applied: what was sent in an older term goes again.
+    pub fn term_applied(&mut self, term: Term) {
+        for (counter, proposal) in &mut self.all {
+            if proposal.sent.is_some_and(|sent| sent < term) {
+                mark!("proposal: repeated in a newer term");
+                proposal.sent = None;
+                self.unsent.insert(*counter);
+            }
+        }
+    }
+
+    /// A snapshot replaced the log up to an entry of `term`: what was sent until then may be
+    /// contained in it.
+    pub fn snapshot_installed(&mut self, term: Term) {
+        let lost: Vec<u64> = self
+            .all
+            .iter()
+            .filter(|(_, proposal)| proposal.sent.is_some_and(|sent| sent <= term))
+            .map(|(counter, _)| *counter)
+            .collect();
+        for counter in lost {
+            mark!("proposal: overtaken by a snapshot");
+            self.answer(counter, Err(RequestError::LeaderChanged));
+        }
+    }
+
+    pub fn answer(&mut self, counter: u64, result: Result<Applied, RequestError>) {
+        self.unsent.remove(&counter);
+        if let Some(Proposal {
+            waiter: Waiter::Client(reply),
+            ..
+        }) = self.all.remove(&counter)
+        {
+            reply.send(result);
+        }
+    }
+
+    /// Ends what has waited too long: unsent ones after `unsent_ms_max` without a leader,
+    /// everything after `ms_max`. Returns how many.
+    pub fn expire(
+        &mut self,
+        now_ms: u64,
+        ms_max: u64,
+        unsent_ms_max: Option<u64>,
+        timeout: &RequestError,
+    ) -> usize {
+        let unsent_ms_max = unsent_ms_max.map_or(ms_max, |limit| limit.min(ms_max));
+        let error = |proposal: &Proposal| {
+            let (limit, error) = match proposal.sent {
+                Some(_) => (ms_max, timeout),
+                None => (unsent_ms_max, &RequestError::NoLeader),
+            };
+            (proposal.since_ms + limit <= now_ms).then(|| error.clone())
+        };
+        // All are looked at: the counters of this node's own proposals are the highest, however old
+        // they are.
+        let late: Vec<(u64, RequestError)> = self
+            .all
+            .iter()
+            .filter_map(|(counter, proposal)| Some((*counter, error(proposal)?)))
+            .collect();
+        let count = late.len();
+        for (counter, error) in late {
+            mark!("proposal: expires");
+            self.answer(counter, Err(error));
+        }
+        count
+    }
+
+    pub fn fail_all(&mut self, error: &RequestError) {
+        let all: Vec<u64> = self.all.keys().copied().collect();
+        for counter in all {
+            self.answer(counter, Err(error.clone()));
+        }
+    }
+}
+
+pub struct ForwardedProposal {
+    pub from: u64,
+    /// The follower counts on it: in no other term is this proposed.
+    pub term: Term,
+    pub counter: u64,
+    pub command: Arc<[u8]>,
+}
+
+/// Proposals of followers, to go into the next append of their term.
+#[derive(Default)]
+pub struct Forwarded {
+    waiting: VecDeque<ForwardedProposal>,
+    bytes: usize,
+}
+
+impl Forwarded {
+    pub fn has_room(&self) -> bool {
+        self.waiting.len() < PROPOSALS_MAX && self.bytes < FORWARDED_BYTES_MAX
+    }
+
+    pub fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub fn are_for(&self, term: Term) -> bool {
+        self.waiting.iter().all(|proposal| proposal.term == term)
+    }
+
+    pub fn push(&mut self, proposal: ForwardedProposal) {
+        self.bytes += proposal.command.len();
+        self.waiting.push_back(proposal);
+    }
+
+    pub fn pop(&mut self) -> Option<ForwardedProposal> {
+        let proposal = self.waiting.pop_front()?;
+        self.bytes -= proposal.command.len();
+        Some(proposal)
+    }
+
+    /// Commands from the front, up to `bytes_max` but at least one.
+    pub fn front(&self, bytes_max: usize) -> Vec<Arc<[u8]>> {
+        let mut bytes = 0;
+        let fits = |proposal: &&ForwardedProposal| {
+            let first = bytes == 0;
+            bytes += proposal.command.len();
+            first || bytes <= bytes_max
+        };
+        let front = self.waiting.iter().take_while(fits);
+        front
+            .map(|proposal| Arc::clone(&proposal.command))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reply::{Answer, Reply};
+    use quorate_kv::{OpKind, Response, Revision};
+
+    fn proposal(
+        proposals: &mut Proposals,
+        counter: u64,
+        now_ms: u64,
+    ) -> Answer<Result<Applied, RequestError>> {
+        let (reply, answer) = Reply::channel();
+        let command = Arc::from(vec![0; 10]);
+        proposals.add(counter, command, Waiter::Client(reply), now_ms);
+        answer
+    }
+
+    fn counters(proposals: &mut Proposals) -> Vec<u64> {
+        proposals
+            .unsent(usize::MAX, None)
+            .into_iter()
+            .map(|(counter, _)| counter)
+            .collect()
+    }
+
+    #[test]
+    fn what_an_older_term_left_behind_is_proposed_again() {
+        let mut proposals = Proposals::default();
+        let mut first = proposal(&mut proposals, 1, 0);
+        let _second = proposal(&mut proposals, 2, 0);
+        proposals.mark_sent([1].into_iter(), Term(3));
+        proposals.mark_sent([2].into_iter(), Term(4));
+        assert!(!proposals.has_unsent());
+        proposals.term_applied(Term(4));
+        assert_eq!(counters(&mut proposals), [1]);
+        assert!(
+            first.try_recv().is_err(),
+            "it is not answered: it goes again"
+        );
+    }
+
+    #[test]
+    fn what_a_snapshot_may_contain_is_unknown_and_never_proposed_again() {
+        let mut proposals = Proposals::default();
+        let mut sent = proposal(&mut proposals, 1, 0);
+        let _unsent = proposal(&mut proposals, 2, 0);
+        proposals.mark_sent([1].into_iter(), Term(3));
+        proposals.snapshot_installed(Term(3));
+        let error = sent.try_recv().unwrap().unwrap_err();
+        assert!(error.outcome_unknown());
+        assert_eq!(counters(&mut proposals), [2]);
+    }
+
+    #[test]
+    fn g16_a_late_refusal_neither_repeats_nor_fails_what_another_leader_has_taken() {
+        let mut proposals = Proposals::default();
+        let mut answer = proposal(&mut proposals, 1, 0);
+        proposals.mark_sent([1].into_iter(), Term(5));
+        proposals.term_applied(Term(6));
+        proposals.mark_sent([1].into_iter(), Term(6));
+        proposals.mark_unsent([1], Term(5));
+        assert!(!proposals.has_unsent(), "it would be applied twice");
+        proposals.refuse(vec![1], Term(5), &RequestError::NoSpace);
+        assert!(answer.try_recv().is_err(), "it may still be applied");
+        proposals.mark_unsent([1], Term(6));
+        assert_eq!(counters(&mut proposals), [1]);
+    }
+
+    #[test]
+    fn a_batch_is_bounded_by_bytes_and_never_empty() {
+        let mut proposals = Proposals::default();
+        let _answers: Vec<_> = (0..5).map(|n| proposal(&mut proposals, n, 0)).collect();
+        assert_eq!(proposals.unsent(25, None).len(), 2);
+        assert_eq!(proposals.unsent(1, None).len(), 1);
+    }
+
+    #[test]
+    fn expiry_tells_a_definite_no_from_an_unknown_outcome() {
+        let mut proposals = Proposals::default();
+        let mut sent = proposal(&mut proposals, 1, 0);
+        let mut unsent = proposal(&mut proposals, 2, 0);
+        let mut young = proposal(&mut proposals, 3, 90);
+        proposals.mark_sent([1].into_iter(), Term(1));
+        let expired = proposals.expire(100, 100, None, &RequestError::Timeout);
+        assert_eq!(expired, 2);
+        assert_eq!(sent.try_recv().unwrap(), Err(RequestError::Timeout));
+        assert_eq!(unsent.try_recv().unwrap(), Err(RequestError::NoLeader));
+        assert!(young.try_recv().is_err());
+        assert_eq!(
+            proposals.expire(100, 100, Some(10), &RequestError::Timeout),
+            1
+        );
+        assert_eq!(young.try_recv().unwrap(), Err(RequestError::NoLeader));
+    }
+
+    #[test]
+    fn an_old_proposal_expires_whatever_its_counter_and_however_many_are_younger() {
+        let mut proposals = Proposals::default();
+        let mut own = proposal(&mut proposals, u64::MAX, 0);
+        let mut client = proposal(&mut proposals, 1, 90);
+        proposals.mark_sent([1, u64::MAX].into_iter(), Term(1));
+        let expired = proposals.expire(100, 100, None, &RequestError::Timeout);
+        assert_eq!(expired, 1);
+        assert_eq!(own.try_recv().unwrap(), Err(RequestError::Timeout));
+        assert!(client.try_recv().is_err());
+    }
+
+    #[test]
+    fn answers_find_their_waiter_once() {
+        let mut proposals = Proposals::default();
+        let mut answer = proposal(&mut proposals, 7, 0);
+        let applied = Applied {
+            kind: OpKind::Internal,
+            revision: Revision(2),
+            result: Ok(Response::Done),
+        };
+        proposals.answer(7, Ok(applied.clone()));
+        proposals.answer(7, Err(RequestError::Timeout));
+        assert_eq!(answer.try_recv().unwrap(), Ok(applied));
+        assert_eq!(proposals.len(), 0);
+    }
+}

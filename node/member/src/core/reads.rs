@@ -1,0 +1,226 @@
+//! Reads of this node, by the round that confirms them.
+//!
+//! All that wait share the next round. A confirmed read waits until the state machine has reached
+//! the round's floor. Must not know: Raft's rules, sockets.
+
+use crate::core::input::ReadReply;
+use crate::types::RequestError;
+use quorate_raft::{LogIndex, ReadId};
+use std::collections::BTreeMap;
+
+/// Reads of this node that wait for an answer. Beyond, new ones get `TooManyRequests`.
+pub const READS_MAX: usize = 65_536;
+/// Rounds of read confirmation in flight. What arrives during one shares the next: under load a
+/// second one would only halve the batches, as the leader confirms one round at a time.
+const READ_ROUNDS_MAX: usize = 1;
+/// Rounds that were confirmed and wait for the state machine.
+const CONFIRMED_MAX: usize = 4096;
+
+struct WaitingRead {
+    reply: ReadReply,
+    since_ms: u64,
+}
+
+struct Round {
+    begun_ms: u64,
+    reads: Vec<WaitingRead>,
+}
+
+#[derive(Default)]
+pub struct Reads {
+    waiting: Vec<WaitingRead>,
+    rounds: BTreeMap<ReadId, Round>,
+    /// Confirmed; wait until this index is applied.
+    confirmed: BTreeMap<LogIndex, Vec<WaitingRead>>,
+    next: u64,
+    len: usize,
+}
+
+impl Reads {
+    /// Names rounds from `first` on.
+    pub fn new(first: u64) -> Self {
+        Self {
+            next: first,
+            ..Self::default()
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    pub fn add(&mut self, reply: ReadReply, now_ms: u64) {
+        self.len += 1;
+        self.waiting.push(WaitingRead {
+            reply,
+            since_ms: now_ms,
+        });
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.rounds.len() < READ_ROUNDS_MAX && self.confirmed.len() < CONFIRMED_MAX
+    }
+
+    /// A fresh name for a round of all that wait, when there is room for one (E2).
+    pub fn next_round(&mut self) -> Option<ReadId> {
+        if self.waiting.is_empty() || !self.has_room() {
+            return None;
+        }
+        self.next += 1;
+        Some(ReadId(self.next))
+    }
+
+    /// The round was registered; returns how many wait for it.
+    pub fn begin(&mut self, round: ReadId, now_ms: u64) -> usize {
+        let reads = std::mem::take(&mut self.waiting);
+        let len = reads.len();
+        let begun_ms = now_ms;
+        self.rounds.insert(round, Round { begun_ms, reads });
+        len
+    }
+
+    /// How long a round has been in flight; 0 for one that is not.
+    pub fn round_age_ms(&self, round: ReadId, now_ms: u64) -> u64 {
+        let begun_ms = self.rounds.get(&round).map(|round| round.begun_ms);
+        begun_ms.map_or(0, |begun_ms| now_ms.saturating_sub(begun_ms))
+    }
+
+    pub fn confirm(&mut self, round: ReadId, floor: LogIndex, applied: LogIndex) {
+        let Some(Round { reads, .. }) = self.rounds.remove(&round) else {
+            return;
+        };
+        if floor <= applied {
+            self.finish(reads, &Ok(()));
+        } else {
+            self.confirmed.entry(floor).or_default().extend(reads);
+        }
+    }
+
+    /// The round failed; whoever waits joins the next one.
+    pub fn retry(&mut self, round: ReadId) {
+        if let Some(Round { mut reads, .. }) = self.rounds.remove(&round) {
+            reads.append(&mut self.waiting);
+            self.waiting = reads;
+        }
+    }
+
+    pub fn applied(&mut self, applied: LogIndex) {
+        while let Some(entry) = self.confirmed.first_entry() {
+            if *entry.key() > applied {
+                return;
+            }
+            let reads = entry.remove();
+            self.finish(reads, &Ok(()));
+        }
+    }
+
+    pub fn expire(
+        &mut self,
+        now_ms: u64,
+        ms_max: u64,
+        leaderless_ms_max: Option<u64>,
+        timeout: &RequestError,
+    ) {
+        let mut late = Vec::new();
+        let mut leaderless = Vec::new();
+        let limit = leaderless_ms_max.unwrap_or(ms_max);
+        let gone = self
+            .waiting
+            .extract_if(.., |read| read.since_ms + limit <= now_ms);
+        leaderless.extend(gone);
+        let rounds = self.rounds.values_mut().map(|round| &mut round.reads);
+        for group in rounds.chain(self.confirmed.values_mut()) {
+            late.extend(group.extract_if(.., |read| read.since_ms + ms_max <= now_ms));
+        }
+        self.finish(late, &Err(timeout.clone()));
+        self.finish(leaderless, &Err(RequestError::NoLeader));
+    }
+
+    pub fn fail_all(&mut self, error: &RequestError) {
+        let mut all = std::mem::take(&mut self.waiting);
+        let rounds = std::mem::take(&mut self.rounds).into_values();
+        all.extend(rounds.flat_map(|round| round.reads));
+        all.extend(std::mem::take(&mut self.confirmed).into_values().flatten());
+        self.finish(all, &Err(error.clone()));
+    }
+
+    fn finish(&mut self, reads: Vec<WaitingRead>, result: &Result<(), RequestError>) {
+        self.len -= reads.len();
+        for read in reads {
+            read.reply.send(result.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reply::{Answer, Reply};
+
+    fn read(reads: &mut Reads) -> Answer<Result<(), RequestError>> {
+        let (reply, answer) = Reply::channel();
+        reads.add(reply, 0);
+        answer
+    }
+
+    #[test]
+    fn e02_a_retried_read_gets_a_fresh_round() {
+        let mut reads = Reads::default();
+        let mut answer = read(&mut reads);
+        let first = reads.next_round().unwrap();
+        assert_eq!(reads.begin(first, 0), 1);
+        reads.retry(first);
+        let second = reads.next_round().unwrap();
+        assert_ne!(first, second);
+        reads.begin(second, 0);
+        reads.confirm(first, LogIndex(1), LogIndex(1));
+        assert!(answer.try_recv().is_err(), "the old round confirms nothing");
+        reads.confirm(second, LogIndex(1), LogIndex(1));
+        assert_eq!(answer.try_recv().unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn e07_a_confirmed_read_waits_for_the_state_machine() {
+        let mut reads = Reads::default();
+        let mut answer = read(&mut reads);
+        let round = reads.next_round().unwrap();
+        reads.begin(round, 0);
+        reads.confirm(round, LogIndex(9), LogIndex(8));
+        assert!(answer.try_recv().is_err());
+        reads.applied(LogIndex(8));
+        assert!(answer.try_recv().is_err());
+        reads.applied(LogIndex(9));
+        assert_eq!(answer.try_recv().unwrap(), Ok(()));
+        assert_eq!(reads.len(), 0);
+    }
+
+    #[test]
+    fn one_round_serves_all_that_wait_and_rounds_are_bounded() {
+        let mut reads = Reads::default();
+        let _answers: Vec<_> = (0..3).map(|_| read(&mut reads)).collect();
+        let round = reads.next_round().unwrap();
+        assert_eq!(reads.begin(round, 0), 3);
+        assert!(reads.next_round().is_none(), "nobody waits");
+        let more = (1..READ_ROUNDS_MAX).map(|_| {
+            let answer = read(&mut reads);
+            let round = reads.next_round().unwrap();
+            reads.begin(round, 0);
+            answer
+        });
+        let _more: Vec<_> = more.collect();
+        let _last = read(&mut reads);
+        assert!(reads.next_round().is_none(), "no room for another round");
+    }
+
+    #[test]
+    fn the_age_of_a_round_counts_from_its_beginning() {
+        let mut reads = Reads::new(0);
+        let (reply, _answer) = Reply::channel();
+        reads.add(reply, 10);
+        let round = reads.next_round().unwrap();
+        reads.begin(round, 100);
+        assert_eq!(reads.round_age_ms(round, 650), 550);
+        reads.confirm(round, LogIndex(1), LogIndex(1));
+        assert_eq!(reads.round_age_ms(round, 650), 0, "it is over");
+    }
+}

@@ -1,0 +1,98 @@
+//! What other members say against this one, and what follows: go on, take no part for now, or stay
+//! out for good.
+//!
+//! Peers may lie, and without TLS anybody may pass for one at an address that somebody has put into
+//! the membership. So nothing durable follows from the word of a minority, nor does a minority end
+//! the service. Two things need no majority: a seal proves by itself that a later start of this
+//! directory was seen ([`OwnLife`]), and the log tells a member of its own removal.
+//!
+//! A directory that is unknown to some may be a new one under an old ID, which has forgotten what
+//! its member promised (N9). Until a majority of the others has accepted it, the member neither
+//! speaks to its peers nor listens: for them it is cut off, which Raft is made for.
+//! Must not know: how the others are asked.
+//!
+//! [`OwnLife`]: quorate_base::incarnation::OwnLife
+
+use crate::core::Core;
+use crate::core::verdict::{Said, Verdict, judge};
+use crate::peer::HelloRefusal;
+use quorate_raft::{MemberId, mark};
+
+impl Core {
+    /// A peer that was dialled has refused this member, or one has called with a proof against it.
+    pub(super) fn refused(&mut self, by: u64, why: HelloRefusal) {
+        let said = match why {
+            HelloRefusal::Removed => Said::Removed,
+            HelloRefusal::OtherDirectory => Said::OtherDirectory,
+            HelloRefusal::Stale(seen) if self.config.life.is_outlived_by(by, &seen) => {
+                Said::LaterStart
+            }
+            // These pass, or say nothing about this member.
+            HelloRefusal::Stale(_)
+            | HelloRefusal::OtherCluster
+            | HelloRefusal::OtherMember
+            | HelloRefusal::OtherEpoch
+            | HelloRefusal::NotReady
+            | HelloRefusal::Unconfirmed
+            | HelloRefusal::Version
+            | HelloRefusal::Busy => return,
+        };
+        self.connected.remove(&by);
+        if self.refusals.insert(by, said) != Some(said) {
+            tracing::warn!(by = %MemberId(by), ?said, "a peer refuses this member");
+        }
+        self.weigh_refusals();
+    }
+
+    /// Looks again at what was said: who accepts this member has taken back what it said before.
+    pub(super) fn weigh_refusals(&mut self) {
+        let connected = &self.connected;
+        self.refusals.retain(|by, _| !connected.contains_key(by));
+        if self.refusals.is_empty() && self.verdict == Verdict::TakePart {
+            return;
+        }
+        let others = self.raft.membership().all_voters();
+        let others = others.filter(|id| *id != self.raft.id()).map(|id| {
+            let accepted = connected.contains_key(&id.0).then_some(Said::Accepted);
+            let refused = self.refusals.get(&id.0).copied();
+            refused.or(accepted).unwrap_or(Said::Nothing)
+        });
+        // A proof is one whoever brings it, and also to a member that knows nobody.
+        let said = self.refusals.values().copied();
+        let proofs = said.filter(|said| *said == Said::LaterStart);
+        let others: Vec<Said> = others.chain(proofs).collect();
+        let verdict = judge(&others);
+        if verdict == self.verdict {
+            return;
+        }
+        self.verdict = verdict;
+        mark!("life: doubted by a peer", verdict == Verdict::StayOut);
+        match verdict {
+            Verdict::TakePart => tracing::info!("this member takes part again"),
+            Verdict::StayOut => tracing::error!(
+                refusals = ?self.refusals,
+                "another voter knows another data directory under the ID of this member. It takes no \
+                 part until a majority of the other voters has accepted or refused this one: start \
+                 those that are down. If its disk was wiped, remove this member and add a new one"
+            ),
+            Verdict::Removed => {
+                tracing::warn!("most of the other voters say that this member was removed");
+                mark!("life: peers tell of its removal");
+                self.removed = true;
+            }
+            Verdict::Stale => tracing::error!(
+                refusals = ?self.refusals,
+                "the other voters know a later start, or another data directory, of this member"
+            ),
+        }
+    }
+
+    pub(super) fn is_said_to_be_removed(&self) -> bool {
+        self.refusals.values().any(|said| *said == Said::Removed)
+    }
+
+    /// Whether this member is neither to speak to its peers nor to listen.
+    pub(super) fn is_cut_off(&self) -> bool {
+        matches!(self.verdict, Verdict::StayOut | Verdict::Stale)
+    }
+}

@@ -1,0 +1,80 @@
+//! A running member that has lost a part of its log or its state: without a vote, its answers count
+//! toward no quorum ([`Repair`]), and it serves nothing.
+//!
+//! The leader sends entries or a snapshot. The repair has ended when an entry that this life of the
+//! member has proposed itself is applied and durable here: the leader appended it after the start,
+//! so that all that was ever acknowledged, and still matters, stands before it.
+//! Must not know: which bytes are damaged, how entries travel.
+//!
+//! [`Repair`]: quorate_raft::Repair
+
+use crate::core::Core;
+use quorate_raft::{Entry, LogIndex, mark};
+
+impl Core {
+    pub fn is_repairing(&self) -> bool {
+        self.repair.is_some()
+    }
+
+    /// Whether an entry of our own is still to come into the log.
+    pub(super) fn wants_proof(&self) -> bool {
+        self.repair
+            .as_ref()
+            .is_some_and(|repair| repair.proof.is_none())
+    }
+
+    /// A proposal of this life of the member has been applied.
+    pub(super) fn note_proof(&mut self, counter: u64, index: LogIndex) {
+        if self.own == Some(counter)
+            && let Some(repair) = &mut self.repair
+        {
+            repair.proof.get_or_insert(index);
+        }
+    }
+
+    /// Whether the state machine has an entry already: under repair the log is fetched again from
+    /// further back.
+    ///
+    /// # Panics
+    /// When the entry is another one than that which was applied: both are committed.
+    pub(super) fn is_contained(&self, entry: &Entry) -> bool {
+        let applied = self.applied();
+        let contained = self.is_repairing() && entry.id.index <= applied.index;
+        assert!(
+            !contained || entry.id.index < applied.index || entry.id == applied,
+            "entry {} is committed, and the state machine ends with {applied}: one of the two has \
+             lost its data",
+            entry.id
+        );
+        contained
+    }
+
+    /// Asks the driver to make the end of the repair durable, once there is proof of it.
+    pub fn maybe_end_repair(&mut self) {
+        let (durable, applied) = (self.raft.durable(), self.applied().index);
+        if let Some(repair) = &mut self.repair
+            && !repair.ending
+            && repair
+                .proof
+                .is_some_and(|proof| proof <= durable.min(applied))
+        {
+            repair.ending = true;
+            self.effects.repaired = true;
+        }
+    }
+
+    /// The end of the repair is durable.
+    ///
+    /// # Panics
+    /// Without the proof: this member would vote, and leaders count copies that it has lost.
+    pub fn repair_ended(&mut self) {
+        let proof = self.repair.take().and_then(|repair| repair.proof);
+        let durable = self.raft.durable();
+        assert!(
+            proof.is_some_and(|proof| proof <= durable),
+            "a repair ended with the log durable up to {durable} and its proof at {proof:?}"
+        );
+        mark!("repair: ends");
+        self.raft.repaired(&mut self.out);
+    }
+}

@@ -1,0 +1,46 @@
+//! Who is sent a history in the place of a damaged one.
+
+use super::lone::Lone;
+use crate::core::input::Input;
+use crate::peer::PeerMessage;
+use quorate_raft::{AppendOutcome, LogIndex, Message};
+
+/// Lets a follower acknowledge all that there is.
+fn acknowledge(lone: &mut Lone, by: u64) {
+    let last = lone.core.raft.last().index;
+    let outcome = AppendOutcome::Matched { last };
+    let term = lone.core.raft.term().0;
+    lone.hear_raft(by, term, Message::AppendResponse { outcome });
+}
+
+#[test]
+fn a_leader_sends_a_history_only_while_the_others_can_do_without_that_member() {
+    let asked = |lone: &mut Lone| {
+        let at_least = LogIndex(0);
+        lone.core.input(Input::Messages {
+            from: lone.peers[0],
+            messages: vec![PeerMessage::HistoryWanted { at_least }],
+        });
+        std::mem::take(&mut lone.core.effects.histories).len()
+    };
+    assert_eq!(
+        asked(&mut Lone::of(3, 1 << 20)),
+        0,
+        "a follower sends nothing"
+    );
+    let mut lone = Lone::elected();
+    let (damaged, other) = (lone.peers[0], lone.peers[1]);
+    for peer in [damaged, other] {
+        acknowledge(&mut lone, peer);
+    }
+    assert_eq!(asked(&mut lone), 1);
+    // The other one falls silent: a majority needs the damaged one.
+    for _ in 0..100 {
+        lone.tick();
+        acknowledge(&mut lone, damaged);
+    }
+    assert!(lone.core.leads());
+    assert_eq!(asked(&mut lone), 0);
+    acknowledge(&mut lone, other);
+    assert_eq!(asked(&mut lone), 1);
+}

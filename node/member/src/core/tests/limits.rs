@@ -1,0 +1,472 @@
+//! The core alone: what it refuses, what it bounds, and what it does about a log that it cannot
+//! read.
+
+use super::lone::{Lone, entry, put};
+use crate::config::{URL_BYTES_MAX, URLS_MAX};
+use crate::core::backlog::BACKLOG_BYTES_MAX;
+use crate::core::input::{AdminCall, AdminReply, Input};
+use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage};
+use crate::reply::Reply;
+use crate::{AdminError, MembershipView, RequestError};
+use quorate_kv::{Caller, Command, MemberOp, Op, RequestId};
+use quorate_raft::{
+    AppendOutcome, Entry, EntryId, LogIndex, MemberId, Membership, Message, Payload, RoleKind, Term,
+};
+use std::sync::Arc;
+
+const TAIL_BYTES_MAX: u64 = 16 << 10;
+
+fn request(change: MemberChange) -> MemberRequest {
+    let caller = Caller::UNKNOWN;
+    MemberRequest { caller, change }
+}
+
+/// Somebody asks this member for a change.
+fn change(change: MemberChange, reply: AdminReply<MembershipView>) -> Input {
+    let request = request(change);
+    Input::Admin(AdminCall::Change { request, reply })
+}
+
+fn remove(id: u64, reply: AdminReply<MembershipView>) -> Input {
+    let expected = None;
+    change(MemberChange::Remove { id, expected }, reply)
+}
+
+fn unsynced(lone: &Lone) -> u64 {
+    lone.core.store().log().tail_bytes()
+}
+
+#[test]
+fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
+    let mut lone = Lone::leading(TAIL_BYTES_MAX);
+    let mut answers: Vec<_> = (0..64).map(|_| lone.propose(&[7; 1024])).collect();
+    lone.turn();
+    let before = lone.core.applied().index;
+    assert!(lone.core.raft.commit() > before, "there is more to apply");
+    assert!(
+        unsynced(&lone) < TAIL_BYTES_MAX + 4096,
+        "{} bytes are in memory only",
+        unsynced(&lone)
+    );
+    for _ in 0..50 {
+        lone.tick();
+    }
+    assert_eq!(lone.core.applied().index, before, "nothing was flushed");
+    assert!(lone.core.leads(), "ticks and Raft go on");
+    let mut refused = lone.propose(b"one more");
+    lone.turn();
+    let refused = refused.try_recv().unwrap();
+    assert_eq!(refused, Err(RequestError::TooManyRequests));
+    while lone.core.applied().index < lone.core.raft.commit() {
+        let applied = lone.core.applied().index;
+        lone.flush();
+        lone.tick();
+        assert!(
+            lone.core.applied().index > applied,
+            "it goes on after a flush"
+        );
+        assert!(unsynced(&lone) < TAIL_BYTES_MAX + 4096);
+    }
+    for answer in &mut answers {
+        assert!(answer.try_recv().unwrap().is_ok());
+    }
+}
+
+/// A follower of `leader` whose state is not flushed, so that it stops applying.
+fn stuck_follower() -> (Lone, u64, u64) {
+    let mut lone = Lone::of(3, 1);
+    let leader = lone.peers[0];
+    let fill = put(1, 1, &[7; 1024]);
+    append(&mut lone, leader, 1, vec![entry(2, 2, &fill)], 2);
+    assert_eq!(lone.core.applied().index, LogIndex(1), "it waits");
+    (lone, leader, 2)
+}
+
+fn append(
+    lone: &mut Lone,
+    leader: u64,
+    prev: u64,
+    entries: Vec<quorate_raft::Entry>,
+    commit: u64,
+) -> Vec<(u64, PeerMessage)> {
+    lone.take_sent();
+    let term = if prev == 1 { 1 } else { 2 };
+    let prev = EntryId {
+        term: Term(term),
+        index: LogIndex(prev),
+    };
+    let commit = LogIndex(commit);
+    let message = Message::Append {
+        prev,
+        entries,
+        commit,
+    };
+    lone.hear_raft(leader, 2, message);
+    lone.take_sent()
+}
+
+fn acknowledged(sent: &[(u64, PeerMessage)]) -> Option<LogIndex> {
+    sent.iter().find_map(|(_, message)| match message {
+        PeerMessage::Raft(envelope) => match &envelope.message {
+            Message::AppendResponse {
+                outcome: AppendOutcome::Matched { last },
+            } => Some(*last),
+            _ => None,
+        },
+        _ => None,
+    })
+}
+
+#[test]
+fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
+    let (mut lone, leader, mut last) = stuck_follower();
+    // One allocation stands for many: only its size is counted.
+    let large = put(1, 2, &vec![7; 1 << 20]);
+    let mut taken = 0;
+    while taken <= 2 * BACKLOG_BYTES_MAX {
+        let sent = append(
+            &mut lone,
+            leader,
+            last,
+            vec![entry(2, last + 1, &large)],
+            last + 1,
+        );
+        if acknowledged(&sent) != Some(LogIndex(last + 1)) {
+            break;
+        }
+        last += 1;
+        taken += large.len();
+    }
+    assert!(
+        taken <= BACKLOG_BYTES_MAX + large.len(),
+        "{taken} bytes wait"
+    );
+    assert!(lone.core.counts.dropped > 0);
+    // Heartbeats and empty appends are answered: the leader keeps its follower.
+    let sent = append(&mut lone, leader, last, Vec::new(), last);
+    assert_eq!(acknowledged(&sent), Some(LogIndex(last)));
+    while lone.core.applied().index < LogIndex(last) {
+        lone.flush();
+        lone.turn();
+    }
+    let sent = append(
+        &mut lone,
+        leader,
+        last,
+        vec![entry(2, last + 1, &large)],
+        last + 1,
+    );
+    assert_eq!(acknowledged(&sent), Some(LogIndex(last + 1)), "room again");
+}
+
+#[test]
+fn an_entry_that_cannot_be_read_stops_the_member_alike_every_time_and_changes_nothing() {
+    for _ in 0..2 {
+        let mut lone = Lone::of(3, 1 << 20);
+        let leader = lone.peers[0];
+        let good = put(1, 1, b"x");
+        append(&mut lone, leader, 1, vec![entry(2, 2, &good)], 2);
+        let before = (lone.core.applied(), lone.core.store().digest());
+        for bad in [&b""[..], &[1], &[255; 40], &good[..good.len() - 1]] {
+            let bad: Arc<[u8]> = bad.into();
+            lone.core
+                .to_apply
+                .extend(vec![entry(2, 3, &bad), entry(2, 4, &good)]);
+            let fatal = lone.core.apply(&mut |_, _| {}).unwrap_err().to_string();
+            assert!(fatal.contains("entry 3 cannot be read"), "{fatal}");
+            assert!(fatal.contains("install the version"), "{fatal}");
+            let after = (lone.core.applied(), lone.core.store().digest());
+            assert_eq!(after, before);
+            lone.core.to_apply = Default::default();
+        }
+    }
+}
+
+fn refusal(sent: &[(u64, PeerMessage)]) -> Option<(u64, ForwardRefusal, Vec<u64>)> {
+    sent.iter().find_map(|(to, message)| match message {
+        PeerMessage::ForwardRefused { why, counters, .. } => Some((*to, *why, counters.clone())),
+        _ => None,
+    })
+}
+
+#[test]
+fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
+    let mut lone = Lone::leading(1 << 40);
+    let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
+    let large = put(1, 2, &vec![7; 1 << 20]);
+    // While the core has no room, what arrives waits here; the bound is in bytes.
+    lone.take_sent();
+    let mut taken = 0;
+    let refused = loop {
+        let messages = vec![PeerMessage::Forward {
+            term,
+            commands: vec![(taken, Arc::clone(&large))],
+        }];
+        lone.core.input(Input::Messages { from: 7, messages });
+        let refused = lone.core.effects.send.pop();
+        if let Some(refused) = refused {
+            break refused;
+        }
+        taken += 1;
+        assert!(taken < 1000, "nothing is refused");
+    };
+    let refused = refusal(&[refused]);
+    assert_eq!(refused, Some((7, ForwardRefusal::Busy, vec![taken])));
+    // The bound of the core is reached first; what it commits makes room for the rest.
+    lone.turn();
+    lone.turn();
+    let proposed = lone.core.raft.status().last.index.0 - last.index.0;
+    assert_eq!(proposed, taken, "what was taken is proposed, in order");
+}
+
+#[test]
+fn a_command_that_may_not_reach_the_log_is_refused_to_its_sender() {
+    let mut lone = Lone::leading(1 << 40);
+    let term = lone.core.raft.term();
+    lone.take_sent();
+    for why in [ForwardRefusal::Inadmissible, ForwardRefusal::NoSpace] {
+        lone.core.input(Input::ForwardRefused {
+            from: 7,
+            term,
+            why,
+            counters: vec![3, 4],
+        });
+        lone.turn();
+        let refused = refusal(&lone.take_sent());
+        assert_eq!(refused, Some((7, why, vec![3, 4])));
+    }
+}
+
+#[test]
+fn g16_only_the_member_that_was_asked_answers_a_call() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (leader, other) = (lone.peers[0], lone.peers[1]);
+    append(&mut lone, leader, 1, Vec::new(), 1);
+    lone.core.connected.insert(leader, 0);
+    let (reply, mut answer) = Reply::channel();
+    lone.core.input(remove(other, reply));
+    lone.turn();
+    let call = lone
+        .take_sent()
+        .into_iter()
+        .find_map(|(to, message)| match message {
+            PeerMessage::Call { call, request } => {
+                assert!(matches!(request.change, MemberChange::Remove { .. }));
+                assert_eq!(to, leader);
+                Some(call)
+            }
+            _ => None,
+        });
+    let call = call.expect("the follower asks its leader");
+    let outcome = Err(CallRefusal::MemberNotFound);
+    lone.hear(other, PeerMessage::CallReply { call, outcome });
+    assert!(answer.try_recv().is_err(), "{other} was not asked");
+    lone.hear(leader, PeerMessage::CallReply { call, outcome });
+    let answer = answer.try_recv().unwrap().unwrap_err();
+    assert_eq!(answer, AdminError::MemberNotFound);
+}
+
+/// How often a follower has asked its leader for anything since the last look.
+fn asked(lone: &mut Lone, leader: u64) -> usize {
+    let sent = lone.take_sent();
+    let asks = |(to, message): &&(u64, PeerMessage)| {
+        let asks = matches!(
+            message,
+            PeerMessage::Forward { .. } | PeerMessage::Call { .. }
+        );
+        asks && *to == leader
+    };
+    sent.iter().filter(asks).count()
+}
+
+#[test]
+fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (leader, successor) = (lone.peers[0], lone.peers[1]);
+    append(&mut lone, leader, 1, Vec::new(), 1);
+    lone.core.connected = [(leader, 0), (successor, 0)].into();
+    let _answer = lone.propose(b"x");
+    let (reply, _call_answer) = Reply::channel();
+    lone.core.input(remove(successor, reply));
+    lone.turn();
+    let sent = lone.take_sent();
+    assert_eq!(sent.len(), 2, "a proposal and a call: {sent:?}");
+    let refuse = |lone: &mut Lone| {
+        for (_, message) in &sent {
+            let refusal = match message {
+                PeerMessage::Forward { term, commands } => PeerMessage::ForwardRefused {
+                    term: *term,
+                    why: ForwardRefusal::NotLeader,
+                    counters: commands.iter().map(|(counter, _)| *counter).collect(),
+                },
+                PeerMessage::Call { call, .. } => PeerMessage::CallReply {
+                    call: *call,
+                    outcome: Err(CallRefusal::NotLeader),
+                },
+                other => panic!("{other:?}"),
+            };
+            lone.hear(leader, refusal);
+        }
+    };
+    refuse(&mut lone);
+    assert_eq!(asked(&mut lone, leader), 0, "not as fast as it refuses");
+    lone.tick();
+    assert_eq!(asked(&mut lone, leader), 2);
+    refuse(&mut lone);
+    let heartbeat = Message::Heartbeat {
+        commit: LogIndex(1),
+        round: 1,
+    };
+    lone.hear_raft(successor, 3, heartbeat);
+    assert_eq!(asked(&mut lone, successor), 2);
+}
+
+#[test]
+fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whole() {
+    let mut lone = Lone::elected();
+    let (follower, other) = (lone.peers[0], lone.peers[1]);
+    let may_stop = |lone: &Lone, id| lone.core.can_stop(id).unwrap().allowed;
+    let answer = |lone: &mut Lone, from, outcome| {
+        lone.hear_raft(from, 2, Message::AppendResponse { outcome });
+    };
+    let whole = AppendOutcome::Matched { last: LogIndex(2) };
+    let repairing = AppendOutcome::Repairing {
+        hint: EntryId {
+            term: Term(2),
+            index: LogIndex(2),
+        },
+        commit: LogIndex(1),
+        needs_snapshot: false,
+    };
+    assert!(!may_stop(&lone, other), "nobody has answered this leader");
+    answer(&mut lone, follower, whole);
+    assert!(may_stop(&lone, other));
+    assert!(!may_stop(&lone, follower), "{other} may be dead");
+    answer(&mut lone, other, repairing);
+    assert!(!may_stop(&lone, follower), "{other} has no vote");
+    answer(&mut lone, other, whole);
+    assert!(may_stop(&lone, follower));
+}
+
+#[test]
+fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let leader = lone.peers[0];
+    append(&mut lone, leader, 1, Vec::new(), 1);
+    let shown = |lone: &Lone| {
+        let (view, status) = (lone.core.view(), lone.core.status());
+        let of_status = (status.membership_index, status.membership_settled);
+        assert_eq!((view.index, view.settled), of_status);
+        (view.index, view.settled, view.members.len())
+    };
+    assert_eq!(shown(&lone), (1, true, 3));
+    let op = Op::Member(MemberOp::Remove { id: lone.peers[1] });
+    let request = RequestId::default();
+    let removal = Entry {
+        id: entry(2, 2, &put(1, 1, b"")).id,
+        payload: Payload::Membership {
+            membership: Membership::of_voters([lone.core.raft.id(), MemberId(leader)]).into(),
+            context: Command::new(request, op).encode(),
+        },
+    };
+    append(&mut lone, leader, 1, vec![removal], 1);
+    // Whoever sees three members must not be told the index that stands for two.
+    assert_eq!(shown(&lone), (1, false, 3), "in force, and not applied");
+    append(&mut lone, leader, 2, Vec::new(), 2);
+    assert_eq!(shown(&lone), (2, true, 2));
+}
+
+#[test]
+fn a_follower_refuses_more_addresses_than_fit_between_members_before_it_asks_its_leader() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let leader = lone.peers[0];
+    append(&mut lone, leader, 1, Vec::new(), 1);
+    lone.core.connected.insert(leader, 0);
+    let url = "http://127.0.0.1:1".to_owned();
+    let long = format!("http://{}:1", "h".repeat(URL_BYTES_MAX));
+    for (peer_urls, expected) in [
+        (vec![url; URLS_MAX + 1], "17 peer URLs"),
+        (vec![long], "1033 bytes"),
+    ] {
+        let add = MemberChange::Add {
+            id: 9,
+            peer_urls,
+            learner: true,
+            expected: None,
+        };
+        let (reply, mut answer) = Reply::channel();
+        lone.core.input(change(add, reply));
+        let refused = answer.try_recv().unwrap().unwrap_err().to_string();
+        assert!(refused.contains(expected), "{refused}");
+        lone.turn();
+        assert!(lone.take_sent().is_empty());
+    }
+}
+
+#[test]
+fn a_call_with_malformed_addresses_never_reaches_the_log() {
+    let mut lone = Lone::leading(1 << 20);
+    let last = lone.core.raft.status().last;
+    lone.take_sent();
+    let url = "http://127.0.0.1:1";
+    for peer_urls in [
+        vec![],
+        vec!["nonsense".to_owned()],
+        vec![url.to_owned(); URLS_MAX + 1],
+        vec![format!("http://{}:1", "h".repeat(URL_BYTES_MAX))],
+    ] {
+        let add = MemberChange::Add {
+            id: 77,
+            peer_urls: peer_urls.clone(),
+            learner: true,
+            expected: None,
+        };
+        let id = lone.core.id();
+        let update = MemberChange::Update { id, peer_urls };
+        for change in [add, update] {
+            let request = request(change);
+            lone.hear(7, PeerMessage::Call { call: 1, request });
+            let reply = (
+                7,
+                PeerMessage::CallReply {
+                    call: 1,
+                    outcome: Err(CallRefusal::Invalid),
+                },
+            );
+            assert!(lone.take_sent().contains(&reply));
+        }
+    }
+    assert_eq!(lone.core.raft.status().last, last);
+    assert_eq!(lone.core.raft.role(), RoleKind::Leader);
+}
+
+#[test]
+fn a_change_of_the_membership_says_who_asked_for_it() {
+    let mut lone = Lone::leading(1 << 20);
+    let last = lone.core.raft.status().last;
+    let (reply, _answer) = Reply::channel();
+    let caller = Caller {
+        address: Some([10, 0, 0, 1].into()),
+        ..Caller::UNKNOWN
+    };
+    let update = MemberChange::Update {
+        id: lone.core.id(),
+        peer_urls: vec!["http://127.0.0.1:2".to_owned()],
+    };
+    let request = MemberRequest {
+        caller: caller.clone(),
+        change: update,
+    };
+    lone.core
+        .input(Input::Admin(AdminCall::Change { request, reply }));
+    lone.turn();
+    // It is proposed with the next turn.
+    lone.turn();
+    let now = lone.core.raft.status().last;
+    let entries = lone.core.raft.entries_between(last.index, now.index);
+    let Payload::Command(command) = &entries.unwrap()[0].payload else {
+        panic!("a change of addresses is a plain command");
+    };
+    let command = Command::decode(&command.to_vec().into()).unwrap();
+    assert_eq!(command.caller, caller);
+}

@@ -1,0 +1,148 @@
+//! What saves messages, and whom it must not keep waiting.
+
+use super::lone::Lone;
+use crate::RequestError;
+use crate::core::input::Input;
+use crate::peer::{LeaseQuestion, PeerMessage};
+use crate::reply::{Answer, Reply};
+use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, ReadId};
+
+fn follower() -> Lone {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (commit, round) = (LogIndex(1), 1);
+    lone.hear_raft(lone.peers[0], 2, Message::Heartbeat { commit, round });
+    lone.take_sent();
+    lone
+}
+
+fn read(lone: &mut Lone) -> Answer<Result<(), RequestError>> {
+    let (reply, answer) = Reply::channel();
+    lone.core.input(Input::Read { reply });
+    lone.turn();
+    answer
+}
+
+fn raft_messages(lone: &mut Lone) -> impl Iterator<Item = (u64, Message)> + use<> {
+    let sent = lone.take_sent().into_iter();
+    sent.filter_map(|(to, message)| match message {
+        PeerMessage::Raft(Envelope { message, .. }) => Some((to, message)),
+        _ => None,
+    })
+}
+
+fn asked_round(lone: &mut Lone) -> Option<ReadId> {
+    raft_messages(lone).find_map(|(_, message)| match message {
+        Message::ReadIndex { read } => Some(read),
+        _ => None,
+    })
+}
+
+fn confirm(lone: &mut Lone, term: u64, read: ReadId) {
+    let floor = Some(LogIndex(1));
+    let leader = lone.core.raft.leader().unwrap().0;
+    lone.hear_raft(leader, term, Message::ReadIndexResponse { read, floor });
+}
+
+#[test]
+fn a_read_that_comes_during_a_round_begins_when_that_ends() {
+    let mut lone = follower();
+    let _first = read(&mut lone);
+    let round = asked_round(&mut lone).unwrap();
+    let _second = read(&mut lone);
+    assert_eq!(asked_round(&mut lone), None);
+    confirm(&mut lone, 2, round);
+    assert!(asked_round(&mut lone).is_some(), "and not with a tick");
+}
+
+/// A follower whose keep-alive the leader has answered, and the round that has left with it.
+fn renewed() -> (Lone, Answer<Option<u64>>, ReadId) {
+    let (mut lone, (reply, mut answer)) = (follower(), Reply::channel());
+    let (id, renews) = (7, true);
+    let question = LeaseQuestion { id, renews };
+    lone.core.input(Input::Lease { question, reply });
+    lone.turn();
+    let PeerMessage::Leases { call, .. } = lone.sent[0].1 else {
+        panic!("the leader is not asked: {:?}", lone.sent);
+    };
+    let (round, answers) = (asked_round(&mut lone).unwrap(), vec![Some(9000)]);
+    lone.hear(lone.peers[0], PeerMessage::LeasesReply { call, answers });
+    assert!(answer.try_recv().is_err(), "it may have been deposed");
+    (lone, answer, round)
+}
+
+#[test]
+fn a_renewal_counts_once_its_leader_is_confirmed() {
+    let (mut lone, mut answer, round) = renewed();
+    confirm(&mut lone, 2, round);
+    assert_eq!(answer.try_recv(), Ok(Some(9000)));
+}
+
+#[test]
+fn a_renewal_does_not_count_when_a_later_leader_is_confirmed() {
+    let (mut lone, mut answer, _) = renewed();
+    let (commit, round) = (LogIndex(1), 1);
+    lone.hear_raft(lone.peers[1], 3, Message::Heartbeat { commit, round });
+    lone.turn();
+    let round = asked_round(&mut lone).unwrap();
+    confirm(&mut lone, 3, round);
+    assert!(answer.try_recv().is_err());
+}
+
+/// Both followers acknowledge all that the leader has. Returns who is told that it is committed.
+fn acknowledge(lone: &mut Lone) -> Vec<u64> {
+    lone.take_sent();
+    for peer in lone.peers.clone() {
+        let last = lone.core.raft.last().index;
+        let outcome = AppendOutcome::Matched { last };
+        lone.hear_raft(peer, 2, Message::AppendResponse { outcome });
+    }
+    told(lone)
+}
+
+fn told(lone: &mut Lone) -> Vec<u64> {
+    let told = raft_messages(lone).filter(|(_, it)| matches!(it, Message::Committed { .. }));
+    told.map(|(to, _)| to).collect()
+}
+
+fn write(lone: &mut Lone) -> Vec<u64> {
+    let _answer = lone.propose(b"v");
+    lone.turn();
+    acknowledge(lone)
+}
+
+#[test]
+fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
+    let mut lone = Lone::elected();
+    let peers = lone.peers.clone();
+    acknowledge(&mut lone);
+    assert_eq!(write(&mut lone), peers, "one write is no run");
+    (0..20).for_each(|_| drop(write(&mut lone)));
+    assert!(write(&mut lone).is_empty());
+    lone.hear(peers[1], PeerMessage::Watched);
+    assert_eq!(write(&mut lone), [peers[1]]);
+    lone.core.set_now_us(lone.core.due_us().unwrap());
+    lone.turn();
+    assert_eq!(told(&mut lone), [peers[0]], "the other one a moment later");
+}
+
+#[test]
+fn keep_alives_gather_unless_a_client_renews_in_a_loop() {
+    for (next, waits_us) in [(3, 10_000), (1, 1000)] {
+        let mut lone = follower();
+        let ask = |lone: &mut Lone, id| {
+            let (question, reply) = (LeaseQuestion { id, renews: true }, Reply::channel().0);
+            lone.core.input(Input::Lease { question, reply });
+        };
+        ask(&mut lone, 1);
+        ask(&mut lone, 2);
+        lone.turn();
+        let round = asked_round(&mut lone).unwrap();
+        ask(&mut lone, next);
+        confirm(&mut lone, 2, round);
+        assert_eq!(lone.take_sent(), []);
+        assert_eq!(lone.core.due_us(), Some(waits_us));
+        lone.core.set_now_us(waits_us);
+        lone.turn();
+        assert!(asked_round(&mut lone).is_some());
+    }
+}

@@ -1,0 +1,30 @@
+//! The core alone, without threads, log or network.
+
+mod belief;
+mod comparison;
+mod history;
+mod limits;
+pub mod lone;
+mod messages;
+mod refusals;
+mod views;
+
+use crate::core::Core;
+use quorate_kv::Store;
+use quorate_raft::{Entry, Node};
+
+/// What tests of the driver look at, and put into its core.
+impl Core {
+    pub fn raft(&self) -> &Node {
+        &self.raft
+    }
+
+    pub fn state(&mut self) -> &mut Store {
+        &mut self.store
+    }
+
+    /// As if a quorum had them.
+    pub fn commit(&mut self, entry: Entry) {
+        self.to_apply.extend(vec![entry]);
+    }
+}

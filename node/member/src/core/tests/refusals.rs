@@ -1,0 +1,83 @@
+//! What peers say against a member, and what follows.
+
+use super::lone::Lone;
+use crate::Phase;
+use crate::core::input::Input;
+use crate::core::verdict::Verdict;
+use crate::peer::HelloRefusal;
+use quorate_base::incarnation::OwnLife;
+use quorate_raft::{EntryId, Message, Term};
+
+fn refuse(lone: &mut Lone, member: u64, by: u64, why: HelloRefusal) {
+    lone.core.input(Input::PeerRefused { member, by, why });
+}
+
+#[test]
+fn a_minority_that_says_removed_ends_nobody() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (me, peers) = (lone.core.id(), lone.peers.clone());
+    refuse(&mut lone, 55, peers[0], HelloRefusal::Removed);
+    refuse(&mut lone, 55, peers[1], HelloRefusal::Removed);
+    assert!(!lone.core.removed, "an earlier member of this directory");
+    refuse(&mut lone, me, peers[0], HelloRefusal::Removed);
+    refuse(&mut lone, me, 77, HelloRefusal::Removed);
+    lone.tick();
+    assert!(
+        !lone.core.removed,
+        "one of two, and somebody who is no voter"
+    );
+    assert_eq!(lone.core.status().phase, Phase::Joined);
+    refuse(&mut lone, me, peers[1], HelloRefusal::Removed);
+    assert!(lone.core.removed);
+    let mut alone = Lone::leading(1 << 20);
+    let me = alone.core.id();
+    refuse(&mut alone, me, 77, HelloRefusal::Removed);
+    alone.tick();
+    assert!(
+        !alone.core.removed && alone.core.leads(),
+        "it believes nobody"
+    );
+}
+
+#[test]
+fn w7_one_word_with_a_seal_proves_an_older_copy_and_a_hundred_without_do_not() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (me, peer) = (lone.core.id(), lone.peers[0]);
+    let forged = OwnLife::new([9; 16], 1 << 40, 1).told_to(peer).start;
+    for _ in 0..100 {
+        refuse(&mut lone, me, peer, HelloRefusal::Stale(forged));
+    }
+    assert_eq!(lone.core.verdict, Verdict::TakePart);
+    let seen = OwnLife::new([1; 16], 2, 1).told_to(peer).start;
+    refuse(&mut lone, me, peer, HelloRefusal::Stale(seen));
+    assert_eq!(lone.core.verdict, Verdict::Stale);
+}
+
+#[test]
+fn n9_a_member_whose_directory_a_voter_does_not_know_neither_speaks_nor_listens() {
+    let mut lone = Lone::of(3, 1 << 20);
+    let (me, peers) = (lone.core.id(), lone.peers.clone());
+    refuse(&mut lone, me, peers[0], HelloRefusal::OtherDirectory);
+    lone.take_sent();
+    for _ in 0..100 {
+        lone.tick();
+    }
+    let last = EntryId::default();
+    let vote = Message::Vote {
+        last,
+        transfer: false,
+    };
+    lone.hear_raft(peers[1], 9, vote);
+    assert!(lone.take_sent().is_empty(), "no vote, no campaign");
+    assert!(lone.core.raft.term() < Term(9));
+    assert_eq!(lone.core.status().phase, Phase::Doubted);
+    let mut refused = lone.propose(b"x");
+    assert!(refused.try_recv().unwrap().is_err());
+    // Both others accept it after all.
+    lone.core.connected.extend([(peers[0], 0), (peers[1], 0)]);
+    for _ in 0..100 {
+        lone.tick();
+    }
+    assert_eq!(lone.core.status().phase, Phase::Joined);
+    assert!(!lone.take_sent().is_empty());
+}

@@ -1,0 +1,109 @@
+//! Where the replica stands, as values for callers: status, membership, peers.
+//!
+//! Members are shown as applied, so the index that a caller hands back with a change is that of the
+//! entry that brought them: who has not seen a later membership must not change it. Reads only;
+//! decides nothing.
+
+use crate::core::Core;
+use crate::types::{MemberStatus, MembershipView, PeerView, Phase, Role};
+use quorate_kv::Member;
+use quorate_raft::{RoleKind, Status};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Core {
+    pub(super) fn view(&self) -> MembershipView {
+        let status = self.raft.status();
+        let (index, settled) = self.membership_shown(&status);
+        MembershipView {
+            index,
+            settled,
+            term: status.term.0,
+            leader: status.leader.map_or(0, |id| id.0),
+            commit: status.commit.0,
+            members: Arc::clone(&self.members),
+            peers: self.peers(&status),
+        }
+    }
+
+    /// Which entry brought the members as they are applied here, and whether no change of them is
+    /// under way.
+    fn membership_shown(&self, status: &Status) -> (u64, bool) {
+        let applied = self.store().membership_index();
+        let newest = status.membership_index;
+        (applied.0, status.membership_settled && applied == newest)
+    }
+
+    fn peers(&self, status: &Status) -> Vec<PeerView> {
+        let leads = status.role == RoleKind::Leader;
+        let tick = Duration::from_millis(self.config.tick_ms);
+        let view = |member: &Member| {
+            // Followers know of none.
+            let peer = status.peers.iter().find(|peer| peer.id.0 == member.id);
+            PeerView {
+                id: member.id,
+                matched: peer.map(|peer| peer.matched.0),
+                last_contact: peer.and_then(|peer| Some(tick * peer.silent_ticks?)),
+                snapshotting: peer.is_some_and(|peer| peer.snapshotting),
+                repairing: peer.is_some_and(|peer| peer.repairing),
+                connected: self.connected.contains_key(&member.id),
+            }
+        };
+        let me = self.id();
+        self.members
+            .iter()
+            .filter(|member| member.id != me || leads)
+            .map(view)
+            .collect()
+    }
+
+    pub(super) fn votes(&self) -> bool {
+        let (membership, us) = (self.raft.membership(), self.raft.id());
+        membership.voters.contains(&us) || membership.outgoing.contains(&us)
+    }
+
+    pub fn status(&self) -> MemberStatus {
+        let status = self.raft.status();
+        let (membership_index, membership_settled) = self.membership_shown(&status);
+        let learner = !self.votes();
+        // One that has only begun to catch up does not know yet what it was added as.
+        let is_listed_so = |me: &Member| me.id == self.id() && me.learner && !me.becomes_voter;
+        MemberStatus {
+            phase: if self.removed {
+                Phase::Removed
+            } else if self.stopping {
+                Phase::Stopping
+            } else if self.repair.is_some() {
+                Phase::Repairing
+            } else if self.is_cut_off() {
+                Phase::Doubted
+            } else {
+                Phase::Joined
+            },
+            cluster_id: self.config.cluster_id,
+            cluster_uuid: Some(self.config.cluster_uuid),
+            member_id: self.id(),
+            directory_id: self.config.directory_id,
+            incarnation: self.config.incarnation,
+            epoch: self.config.epoch,
+            term: status.term.0,
+            leader: status.leader.map_or(0, |id| id.0),
+            role: match status.role {
+                RoleKind::Leader => Role::Leader,
+                RoleKind::Candidate | RoleKind::PreCandidate => Role::Candidate,
+                RoleKind::Follower if learner => Role::Learner,
+                RoleKind::Follower => Role::Follower,
+            },
+            is_standby: learner && !self.was_voter && self.members.iter().any(is_listed_so),
+            commit: status.commit.0,
+            applied: self.applied().index.0,
+            durable: status.durable.0,
+            last: status.last.index.0,
+            last_term: status.last.term.0,
+            membership_index,
+            membership_settled,
+            members: Arc::clone(&self.members),
+            peers: self.peers(&status),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! A thread that works in steps and rests in between.
+//!
+//! Must not know: what it works on.
+
+use quorate_base::env::locks::{Condvar, Mutex};
+use quorate_base::env::threads::{Thread, spawn};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Default)]
+struct Stop {
+    stopped: Mutex<bool>,
+    wake: Condvar,
+}
+
+/// A running thread; dropping it ends it within a step.
+pub struct BackgroundThread {
+    stop: Arc<Stop>,
+    thread: Option<Thread>,
+}
+
+impl BackgroundThread {
+    /// Begins to work. A step says how long to rest after it, or `None` when there is nothing to do
+    /// any more.
+    pub fn start(
+        name: &str,
+        mut step: impl FnMut() -> Option<Duration> + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let stop = Arc::new(Stop::default());
+        let told = Arc::clone(&stop);
+        let thread = spawn(name, move || {
+            let mut stopped = told.stopped.lock();
+            while !*stopped {
+                drop(stopped);
+                let Some(rest) = step() else { return };
+                stopped = told.stopped.lock();
+                if !*stopped {
+                    told.wake.wait_for(&mut stopped, rest);
+                }
+            }
+        })?;
+        Ok(Self {
+            stop,
+            thread: Some(thread),
+        })
+    }
+}
+
+impl Drop for BackgroundThread {
+    fn drop(&mut self) {
+        *self.stop.stopped.lock() = true;
+        self.stop.wake.notify_one();
+        if let Some(thread) = self.thread.take() {
+            thread.join();
+        }
+    }
+}

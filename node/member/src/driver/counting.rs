@@ -1,0 +1,113 @@
+//! What a turn is counted as: applying under a stopwatch, and what the core has noted for the
+//! metrics.
+//!
+//! Must not know: Raft's rules, who scrapes.
+
+use crate::driver::{Driver, Ended};
+use crate::metrics::ApplyOp;
+use quorate_kv::{Fatal, OpKind};
+use std::time::Duration;
+
+impl Driver {
+    /// Applies what is committed, and times each command; returns whether more waits.
+    pub fn apply(&mut self) -> Result<bool, Ended> {
+        if !self.core.has_committed() {
+            return Ok(false);
+        }
+        let (clock, times) = (&self.shared.clock, &self.apply_times);
+        let began_ns = clock.monotonic_ns();
+        let mut since_ns = began_ns;
+        let mut on_applied = |kind, done| {
+            if done && kind == OpKind::LeaseGrant {
+                self.metrics.replica.leases_granted.inc();
+            }
+            let now_ns = clock.monotonic_ns();
+            if let Some(op) = counted_as(kind) {
+                times.observe(op, done, seconds(now_ns.saturating_sub(since_ns)));
+            }
+            since_ns = now_ns;
+        };
+        let applied = self.core.apply(&mut on_applied);
+        let more = applied.map_err(|fatal| self.cannot_apply(&fatal))?;
+        self.shared.applied.notify_one();
+        let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
+        if took_ms > self.core.config().slow_apply_ms {
+            tracing::warn!(took_ms, "applying took long; see --warning-apply-duration");
+            self.metrics.replica.slow_apply.inc();
+        }
+        Ok(more)
+    }
+
+    /// How a member ends that cannot apply an entry. When it needed what is damaged, the next start
+    /// may do without, and the damage be mended then. An entry that stood in the log at this start
+    /// would be applied at every start, and end each of them.
+    fn cannot_apply(&self, fatal: &Fatal) -> Ended {
+        let is_damage = matches!(fatal, Fatal::Log(error) if error.is_damage());
+        let comes_again = self.core.applied().index <= self.history.log_found;
+        if is_damage && comes_again && !self.core.is_only_voter() {
+            Ended::HistoryLost(fatal.to_string())
+        } else {
+            Ended::Failed(fatal.to_string())
+        }
+    }
+
+    /// What one turn has done, for the metrics.
+    pub(super) fn count(&mut self, began_ns: u64) {
+        let replica = &self.metrics.replica;
+        let turn_ns = self.shared.clock.monotonic_ns().saturating_sub(began_ns);
+        replica.turn_seconds.observe(seconds(turn_ns));
+        let counts = self.core.take_counts();
+        let pending = counts.proposals_pending as u64;
+        replica.proposals_pending.set(as_gauge(pending));
+        if counts.applied > 0 {
+            replica.leases_revoked.inc_by(counts.leases_ended);
+            replica.apply_batch.observe(counts.applied as f64);
+        }
+        if counts.proposed > 0 {
+            replica.propose_batch.observe(counts.proposed as f64);
+        }
+        if counts.reads > 0 {
+            replica.read_batch.observe(counts.reads as f64);
+        }
+        replica.leases_expired.inc_by(counts.leases_expired);
+        replica.proposals_failed.inc_by(counts.proposals_failed);
+        replica.read_indexes_failed.inc_by(counts.reads_dropped);
+        replica.slow_read_indexes.inc_by(counts.slow_reads);
+        replica.learner_promote_successes.inc_by(counts.promoted);
+        for why in counts.promotes_refused {
+            let refused = &replica.learner_promote_failures;
+            refused.with_label_values(&[why]).inc();
+        }
+        replica.campaigns.inc_by(counts.campaigns);
+        replica.messages_sent.inc_by(counts.sent);
+        replica.messages_received.inc_by(counts.received);
+        replica.messages_dropped.inc_by(counts.dropped);
+        let storage = &self.metrics.storage;
+        storage.history_damaged.set(counts.history_damaged.into());
+        storage.history_replaced.inc_by(counts.history_replaced);
+        let unsynced = self.core.store().log().tail_bytes();
+        storage.history_unsynced_bytes.set(as_gauge(unsynced));
+    }
+}
+
+fn seconds(ns: u64) -> f64 {
+    Duration::from_nanos(ns).as_secs_f64()
+}
+
+/// What the time of a command is counted under, if it is one that somebody asked for.
+const fn counted_as(kind: OpKind) -> Option<ApplyOp> {
+    match kind {
+        OpKind::Put => Some(ApplyOp::Put),
+        OpKind::DeleteRange => Some(ApplyOp::DeleteRange),
+        OpKind::Txn => Some(ApplyOp::Txn),
+        OpKind::Compact => Some(ApplyOp::Compaction),
+        OpKind::Member => Some(ApplyOp::Member),
+        OpKind::LeaseGrant => Some(ApplyOp::LeaseGrant),
+        OpKind::LeaseRevoke => Some(ApplyOp::LeaseRevoke),
+        OpKind::Internal => None,
+    }
+}
+
+fn as_gauge(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
+}

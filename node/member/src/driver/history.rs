@@ -1,0 +1,70 @@
+//! Where the state machine's history lies in the data directory, and what becomes of one that is
+//! damaged: it is set aside until there is a whole one again.
+//!
+//! Must not know: what the history contains, why it is given up.
+
+use crate::transport::Local;
+use quorate_base::env::Disk;
+use quorate_raft::LogIndex;
+use quorate_storage as storage;
+use quorate_storage::revision_log::Options;
+use std::io;
+use std::sync::Arc;
+
+pub const HISTORY_DIR: &str = "history";
+/// Where a damaged history is kept until the member is whole again.
+pub const DAMAGED_HISTORY_DIR: &str = "history.damaged";
+
+/// Where the state machine's history lives, and who we are to a peer that is sent a part of it.
+pub struct History {
+    pub disk: Arc<dyn Disk>,
+    pub options: Options,
+    pub local: Local,
+    /// The end of the log when it was opened.
+    pub log_found: LogIndex,
+}
+
+/// Gives the history up, durably: the next start finds none, and rebuilds it.
+pub fn set_history_aside(disk: &dyn Disk) -> Result<(), storage::Error> {
+    set_aside(disk).map_err(|source| storage::Error::Io {
+        action: "set aside",
+        path: disk.display(HISTORY_DIR),
+        source,
+    })
+}
+
+/// Gives the damaged history another name. A crash in between leaves a member without one, which
+/// comes to the same; what was set aside first is the one that is worth keeping.
+fn set_aside(disk: &dyn Disk) -> io::Result<()> {
+    if disk.exists(DAMAGED_HISTORY_DIR)? {
+        remove_tree(disk, HISTORY_DIR)?;
+    } else if disk.exists(HISTORY_DIR)? {
+        disk.rename(HISTORY_DIR, DAMAGED_HISTORY_DIR)?;
+    }
+    disk.sync_dir("")
+}
+
+/// Removes a history that was set aside, once there is a good one. It only takes room.
+pub fn forget_damaged(disk: &dyn Disk) {
+    if let Err(error) = remove_tree(disk, DAMAGED_HISTORY_DIR) {
+        tracing::warn!(%error, "the damaged history that was set aside cannot be removed");
+    }
+}
+
+/// Removes a directory of directories of files.
+fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+    if !disk.exists(dir)? || disk.remove(dir).is_ok() {
+        return Ok(());
+    }
+    for name in disk.list(dir)? {
+        let path = format!("{dir}/{name}");
+        // What is no file is a directory: of a snapshot that was coming or going.
+        if disk.remove(&path).is_err() {
+            for name in disk.list(&path)? {
+                disk.remove(&format!("{path}/{name}"))?;
+            }
+            disk.remove_dir(&path)?;
+        }
+    }
+    disk.remove_dir(dir)
+}

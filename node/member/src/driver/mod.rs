@@ -1,0 +1,490 @@
+//! The owner of a member: waits for events, runs turns of the core, carries out its effects in
+//! order.
+//!
+//! A turn costs one wake-up, one append for all proposals, one read round, and one write per peer.
+//! Must not know: Raft's rules, what commands mean.
+
+pub mod addresses;
+mod background;
+mod compaction;
+mod counting;
+pub mod disk;
+mod ended;
+pub mod event;
+pub mod history;
+pub mod inbox;
+mod own_time;
+mod peers;
+pub mod receiving;
+pub mod room;
+mod scrub;
+mod sending;
+pub mod shared;
+pub mod sink;
+mod snapshots;
+pub mod timed;
+mod transfers;
+pub mod turns;
+pub mod volume;
+
+use crate::core::effects::Effects;
+use crate::core::input::Input;
+use crate::core::{Core, TICKS_PER_HEARTBEAT};
+use crate::driver::background::BackgroundThread;
+use crate::driver::disk::{DiskJob, DiskThread};
+pub use crate::driver::ended::Ended;
+use crate::driver::event::Event;
+use crate::driver::history::History;
+use crate::driver::inbox::WakeOn;
+use crate::driver::own_time::OwnTime;
+use crate::driver::sending::Kept;
+use crate::driver::shared::Shared;
+use crate::driver::snapshots::Exchange;
+use crate::driver::transfers::Transfers;
+use crate::driver::turns::{Runner, Turning};
+use crate::metrics::{ApplyTimes, Metrics};
+use crate::reply::Reply;
+use crate::transport::Transport;
+use crate::types::{MemberStatus, RequestError};
+use quorate_raft::mark;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Rounds of applying within a turn before the inbox is looked at again.
+const APPLY_ROUNDS_MAX: usize = 4;
+/// Ticks made up for after a pause; more would only start needless elections.
+const TICKS_LATE_MAX: u64 = 3;
+/// A leader that wakes so much later than it meant to has sent a heartbeat too late, as etcd counts
+/// them.
+const HEARTBEAT_LATE_TICKS: u64 = TICKS_PER_HEARTBEAT;
+/// A sync that hangs for so long, or five election timeouts, ends the process.
+const STALL_MS_MAX: u64 = 5000;
+/// Longest graceful stop, as etcd's.
+const STOP_MS_MAX: u64 = 6500;
+/// How long a removed member goes on, so that others learn of it from the log.
+const REMOVED_MS: u64 = 300;
+
+struct Stopping {
+    since_ms: u64,
+    done: Option<Reply<()>>,
+}
+
+/// A running member: its core, and what carries out the core's effects.
+pub struct Driver {
+    pub core: Core,
+    pub disk: DiskThread,
+    pub transport: Arc<Transport>,
+    pub shared: Arc<Shared>,
+    pub metrics: Arc<Metrics>,
+    pub history: History,
+    /// Compaction and scrub; none only while a snapshot is being installed.
+    pub background: Vec<BackgroundThread>,
+    /// A snapshot that is being installed.
+    exchange: Option<Exchange>,
+    pub transfers: Transfers,
+    /// The snapshot that was sent last, for whoever needs one next.
+    pub kept: Kept,
+    pub apply_times: ApplyTimes,
+    /// Addresses that peers told us, for those whose addition is not applied here yet.
+    hints: BTreeMap<u64, Vec<String>>,
+    /// Members that were removed, and whom nothing is kept of.
+    gone: BTreeSet<u64>,
+    peers_changed: bool,
+    /// All that this member waits for is measured in it.
+    time: OwnTime,
+    next_ping_ms: u64,
+    next_tick_ns: u64,
+    tick_ns: u64,
+    /// When the member's own thread wakes by itself.
+    owner_due_ns: u64,
+    /// Leadership was handed over because of the disk, and that has not recovered since.
+    trouble_handled: bool,
+    /// When the log was last seen to wait for room on the disk.
+    lacked_room_ms: u64,
+    removed_since_ms: Option<u64>,
+    stopping: Option<Stopping>,
+    published: Option<MemberStatus>,
+    runner: Runner,
+    /// Empty between two turns, unless a guest has left something in it to the owner.
+    batch: Vec<Event>,
+    /// A guest has left the end of the repair to the owner.
+    repair_ends: bool,
+}
+
+impl Driver {
+    pub fn new(
+        core: Core,
+        disk: DiskThread,
+        transport: Arc<Transport>,
+        shared: Arc<Shared>,
+        metrics: Arc<Metrics>,
+        history: History,
+    ) -> Self {
+        let tick_ns = core.config().tick_ms * 1_000_000;
+        let now_ns = shared.clock.monotonic_ns();
+        // Below the shortest time that is given to anybody.
+        let gap_ns_max = core.config().election_ms * 1_000_000 / 2;
+        let apply_times = metrics.replica.apply_times();
+        Self {
+            core,
+            apply_times,
+            disk,
+            transport,
+            shared,
+            metrics,
+            history,
+            background: Vec::new(),
+            exchange: None,
+            transfers: Transfers::default(),
+            kept: Kept::default(),
+            time: OwnTime::new(now_ns, gap_ns_max.max(tick_ns)),
+            next_ping_ms: 0,
+            hints: BTreeMap::new(),
+            gone: BTreeSet::new(),
+            peers_changed: false,
+            next_tick_ns: now_ns + tick_ns,
+            tick_ns,
+            owner_due_ns: 0,
+            trouble_handled: false,
+            lacked_room_ms: 0,
+            removed_since_ms: None,
+            stopping: None,
+            published: None,
+            runner: Runner::Owner,
+            batch: Vec::new(),
+            repair_ends: false,
+        }
+    }
+
+    /// Lets readers see the state machine, and the background work on it.
+    pub fn serve_state(&mut self) -> Result<(), Ended> {
+        let store = self.core.store();
+        // Under repair nothing is served: what is here may be behind what was acknowledged.
+        let reader = (!self.core.is_repairing()).then(|| Arc::new(store.reader()));
+        self.shared.reader.store(reader);
+        let clock = || Arc::clone(&self.shared.clock);
+        let (inbox, metrics) = (self.shared.turns.inbox.clone(), Arc::clone(&self.metrics));
+        let threads = [
+            compaction::start(store.compactor(), clock(), inbox, Arc::clone(&metrics)),
+            scrub::start(store.log().scrubber(), clock(), metrics),
+        ];
+        let threads = threads.into_iter().collect::<std::io::Result<_>>();
+        self.background = threads.map_err(|error| {
+            Ended::Failed(format!(
+                "cannot start a thread for background work: {error}"
+            ))
+        })?;
+        Ok(())
+    }
+
+    /// While a round of reads is in flight, further ones can only join the next, which the end of
+    /// this one begins.
+    fn wake_on(&self) -> WakeOn {
+        if self.core.has_room_for_reads() {
+            WakeOn::Anything
+        } else {
+            WakeOn::Urgent
+        }
+    }
+
+    /// How long until the next tick, or what the core awaits before it. Zero also when the
+    /// member's own thread would sleep past that.
+    fn rest(&mut self) -> Duration {
+        let core_ns = self.core.due_us().map_or(u64::MAX, |us| us * 1000);
+        let due_ns = core_ns.min(self.next_tick_ns);
+        if self.runner == Runner::Owner {
+            self.owner_due_ns = due_ns;
+        } else if due_ns < self.owner_due_ns {
+            return Duration::ZERO;
+        }
+        let now_ns = self.time.at(self.shared.clock.monotonic_ns());
+        Duration::from_nanos(due_ns.saturating_sub(now_ns))
+    }
+
+    /// Takes what has arrived, and carries out what follows from it. Returns whether there is more
+    /// to do at once.
+    pub fn turn(&mut self, batch: &mut Vec<Event>) -> Result<bool, Ended> {
+        let clock_ns = self.shared.clock.monotonic_ns();
+        let (now_ns, stood_ns) = self.time.look(clock_ns);
+        if stood_ns / 1_000_000 > self.core.config().election_ms {
+            mark!("driver: wakes from a pause");
+            let stood_ms = stood_ns / 1_000_000;
+            tracing::warn!(stood_ms, "this process did not run for a while");
+        }
+        self.core.set_now_us(now_ns / 1000);
+        self.core.set_unix_ms(self.shared.clock.unix_ms());
+        if !batch.is_empty() {
+            self.metrics.replica.inbox_batch.observe(batch.len() as f64);
+        }
+        for event in batch.drain(..) {
+            self.take(event)?;
+        }
+        self.ticks(now_ns)?;
+        self.core.end_intake();
+        let mut more = false;
+        for _ in 0..APPLY_ROUNDS_MAX {
+            let some = self.core.collect();
+            self.carry_out()?;
+            more = self.apply()?;
+            if !some && !more {
+                break;
+            }
+        }
+        self.core.maybe_end_repair();
+        self.carry_out()?;
+        self.count(clock_ns);
+        self.publish();
+        self.maybe_end()?;
+        Ok(more)
+    }
+
+    fn take(&mut self, event: Event) -> Result<(), Ended> {
+        match event {
+            Event::Input(input) => self.core.input(input),
+            Event::Messages {
+                from,
+                messages,
+                held: _held,
+            } => self.core.input(Input::Messages { from, messages }),
+            Event::PeerConnected { peer, peer_urls } => {
+                if self.hints.get(&peer) != Some(&peer_urls) {
+                    self.hints.insert(peer, peer_urls);
+                    self.peers_changed = true;
+                }
+            }
+            Event::Persisted(up_to) => {
+                self.disk.completed(up_to, self.core.now_ms());
+                self.core.persisted(up_to);
+            }
+            Event::SnapshotSent { to, outcome } => self.snapshot_sent(to, outcome),
+            Event::SnapshotReceived(snapshot) => self.install(*snapshot)?,
+            Event::StateOpened(opened) => self.state_opened(*opened)?,
+            Event::Failed(reason) => return Err(Ended::Failed(reason)),
+            Event::Stop { done } => self.begin_stop(done),
+        }
+        Ok(())
+    }
+
+    pub fn ticks(&mut self, now_ns: u64) -> Result<(), Ended> {
+        if now_ns < self.next_tick_ns {
+            return Ok(());
+        }
+        let late = (now_ns - self.next_tick_ns) / self.tick_ns;
+        // Heartbeats leave with ticks.
+        if late >= HEARTBEAT_LATE_TICKS && self.core.leads() {
+            self.metrics.replica.heartbeat_send_failures.inc();
+        }
+        for _ in 0..=late.min(TICKS_LATE_MAX) {
+            self.core.tick();
+        }
+        self.next_tick_ns += (late + 1) * self.tick_ns;
+        self.refresh_connected();
+        self.ping();
+        self.resume_transfers();
+        self.core.maybe_heal();
+        if let Some(failure) = self.core.store().log().failure() {
+            mark!("history: stops after an error");
+            return Err(Ended::Failed(format!(
+                "the history of this member does not become durable any more; start the member \
+                 again, which repairs it: {failure}"
+            )));
+        }
+        self.watch_disk()
+    }
+
+    /// A leader whose disk hangs would lead for ever on its followers' syncs (F12), and one whose
+    /// disk is nearly full would refuse everybody's writes: it hands over, once, to a member that
+    /// may be better off. A disk that stays stuck ends the process. One that only lacks room does
+    /// not: the next start would find as little.
+    fn watch_disk(&mut self) -> Result<(), Ended> {
+        let (now_ms, is_short) = (self.core.now_ms(), self.shared.volume.is_short());
+        let stalled_ms = self.disk.stalled_ms(now_ms);
+        if stalled_ms.is_none() && !is_short {
+            self.trouble_handled = false;
+            return Ok(());
+        }
+        let (stalled_ms, election_ms) = (stalled_ms.unwrap_or(0), self.core.config().election_ms);
+        if self.disk.lacks_room() {
+            self.lacked_room_ms = now_ms;
+        }
+        let hung_ms = stalled_ms.min(now_ms - self.lacked_room_ms);
+        if hung_ms > STALL_MS_MAX.max(5 * election_ms) {
+            mark!("driver: ends for a disk that hangs");
+            return Err(Ended::Failed(format!(
+                "the log has not been synced for {stalled_ms} ms: the disk of the data directory \
+                 hangs; replace it, then start the member again"
+            )));
+        }
+        let in_trouble = is_short || stalled_ms > election_ms;
+        if in_trouble && !self.trouble_handled && self.core.leads() {
+            mark!("driver: hands over for its disk");
+            self.trouble_handled = true;
+            tracing::error!(
+                stalled_ms,
+                is_short,
+                "the disk of this leader hangs or is nearly full; handing leadership over"
+            );
+            self.core.hand_over();
+        }
+        Ok(())
+    }
+
+    /// Carries out effects in the order of their contract.
+    pub fn carry_out(&mut self) -> Result<(), Ended> {
+        let Effects {
+            persist,
+            send,
+            snapshots,
+            histories,
+            commit,
+            release,
+            peers_changed,
+            repaired,
+        } = self.core.take_effects();
+        self.disk.persist(persist, self.core.now_ms());
+        let is_told = std::mem::take(&mut self.peers_changed);
+        if peers_changed || is_told {
+            self.set_peers()?;
+        }
+        self.send(send);
+        for wanted in snapshots {
+            self.send_snapshot(wanted);
+        }
+        for wanted in histories {
+            // One at a time: whoever exchanges its state answers nobody meanwhile.
+            if self.transfers.running() == 0 {
+                self.send_snapshot(wanted);
+            }
+        }
+        if let Some(commit) = commit {
+            self.disk.push(DiskJob::Commit(commit));
+        }
+        if let Some(up_to) = release {
+            self.disk.push(DiskJob::Release(up_to));
+        }
+        if repaired && self.runner == Runner::Guest {
+            self.repair_ends = true;
+        } else if repaired {
+            self.end_repair()?;
+        }
+        Ok(())
+    }
+
+    /// Makes this member one like any other again: first on disk, then in what it says.
+    fn end_repair(&mut self) -> Result<(), Ended> {
+        self.on_disk(DiskJob::Repaired)?;
+        self.core.repair_ended();
+        self.core.collect();
+        let reader = self.core.store().reader();
+        self.shared.reader.store(Some(Arc::new(reader)));
+        history::forget_damaged(&*self.history.disk);
+        tracing::info!(
+            applied = %self.core.applied(),
+            "repaired: this member is whole, votes and acknowledges again"
+        );
+        Ok(())
+    }
+
+    fn publish(&mut self) {
+        let status = self.core.status();
+        if let Some(before) = &self.published
+            && before.leader != status.leader
+            && status.leader != 0
+        {
+            self.metrics.replica.leader_changes.inc();
+        }
+        if self.published.as_ref() != Some(&status) {
+            self.shared.status.store(Arc::new(status.clone()));
+            self.published = Some(status);
+        }
+    }
+
+    fn begin_stop(&mut self, done: Reply<()>) {
+        if self.stopping.is_some() {
+            return;
+        }
+        self.core.begin_stop();
+        self.stopping = Some(Stopping {
+            since_ms: self.core.now_ms(),
+            done: Some(done),
+        });
+    }
+
+    fn maybe_end(&mut self) -> Result<(), Ended> {
+        let now_ms = self.core.now_ms();
+        if self.core.is_stale() {
+            return Err(Ended::Stale);
+        }
+        if self.core.is_removed() {
+            let since = *self.removed_since_ms.get_or_insert(now_ms);
+            if now_ms >= since + REMOVED_MS {
+                return Err(Ended::Removed);
+            }
+        }
+        let Some(stopping) = &self.stopping else {
+            return Ok(());
+        };
+        let late = now_ms >= stopping.since_ms + STOP_MS_MAX;
+        if late || self.core.may_end() {
+            return Err(Ended::Stopped);
+        }
+        Ok(())
+    }
+}
+
+impl Turning for Driver {
+    fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
+        self.runner = runner;
+        let was_left = self.repair_ends || !self.batch.is_empty();
+        if runner == Runner::Guest && was_left {
+            return Ok(Duration::ZERO);
+        }
+        let mut batch = std::mem::take(&mut self.batch);
+        self.shared.turns.inbox.drain(&mut batch);
+        if runner == Runner::Guest && batch.iter().any(Event::waits_for_others) {
+            self.batch = batch;
+            return Ok(Duration::ZERO);
+        }
+        if std::mem::take(&mut self.repair_ends) {
+            self.end_repair()?;
+        }
+        let more = self.turn(&mut batch)?;
+        self.batch = batch;
+        self.shared.turns.inbox.wake_on(self.wake_on());
+        if more || self.repair_ends {
+            return Ok(Duration::ZERO);
+        }
+        Ok(self.rest())
+    }
+
+    fn end(&mut self, ended: &Ended) {
+        let error = match ended {
+            Ended::Removed => RequestError::Removed,
+            // What was accepted may have happened, also when this member turns out to be stale.
+            Ended::Stopped
+            | Ended::Stale
+            | Ended::HistoryLost(_)
+            | Ended::Swapped(_)
+            | Ended::Failed(_) => RequestError::Stopped,
+        };
+        self.core.fail_all(&error);
+        self.background.clear();
+        // Before the directory is anybody else's.
+        self.exchange = None;
+        self.transport.identify(None);
+        if !matches!(ended, Ended::Failed(_)) {
+            self.disk.stop();
+        }
+        if let Some(done) = self
+            .stopping
+            .as_mut()
+            .and_then(|stopping| stopping.done.take())
+        {
+            done.send(());
+        }
+    }
+}
+
+#[cfg(test)]
+pub mod tests;

@@ -1,0 +1,108 @@
+//! The peers of a running member: who is dialled and where, who hears us, and what is sent to them.
+//!
+//! Must not know: what the messages say.
+
+use crate::driver::addresses::check_addresses;
+use crate::driver::{Driver, Ended};
+use crate::peer::PeerMessage;
+use crate::transport::Sent;
+use quorate_raft::MemberId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+
+/// Bytes after which frames for a peer leave without waiting for what else is said to it: one that
+/// was away is told megabytes at once, and they would be held twice.
+const TOGETHER_BYTES: usize = 1 << 20;
+
+impl Driver {
+    pub(super) fn refresh_connected(&mut self) {
+        let ids = self.core.members().iter().map(|member| member.id);
+        let hinted = self.hints.keys().copied();
+        let ids: BTreeSet<u64> = ids.chain(hinted).collect();
+        let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
+        let since = |id| {
+            let age_ms = clock_ms.saturating_sub(self.transport.connected_since_ms(id)?);
+            Some((id, self.core.now_ms().saturating_sub(age_ms)))
+        };
+        let connected = ids.into_iter().filter_map(since).collect();
+        self.core.set_connected(connected);
+    }
+
+    /// Says something to every peer now and then, so that both ends notice a connection that is
+    /// gone, also between members that have nothing to tell each other. A member that is stopping
+    /// wants to know at once who else has left.
+    pub(super) fn ping(&mut self) {
+        if self.core.now_ms() < self.next_ping_ms && self.stopping.is_none() {
+            return;
+        }
+        self.next_ping_ms = self.core.now_ms() + self.core.config().election_ms / 2;
+        let sent_ns = self.shared.clock.monotonic_ns();
+        let is_watched = self.shared.is_watched.load(Ordering::Relaxed);
+        self.core.ping(sent_ns, is_watched);
+    }
+
+    pub(super) fn send(&mut self, messages: Vec<(u64, PeerMessage)>) {
+        let mut frames: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+        for (to, message) in messages {
+            if !message.is_sent_once() {
+                let frames = frames.entry(to).or_default();
+                message.put(frames);
+                if frames.len() >= TOGETHER_BYTES {
+                    self.transport.send(to, std::mem::take(frames), false);
+                }
+                continue;
+            }
+            let mut own = frames.remove(&to).unwrap_or_default();
+            message.put(&mut own);
+            if self.transport.send(to, own, true) == Sent::Disconnected {
+                self.core.not_sent(to, message);
+            }
+        }
+        for (to, frames) in frames {
+            if !frames.is_empty() {
+                self.transport.send(to, frames, false);
+            }
+        }
+    }
+
+    /// Dials whoever belongs to the cluster, as far as addresses are known.
+    pub(super) fn set_peers(&mut self) -> Result<(), Ended> {
+        let members = self.core.store().reader().members();
+        // A member that was killed may have its membership in the log alone: what is known only
+        // now is judged as if it had been known at the start. Later changes are legitimate.
+        if self.core.applied().index <= self.history.log_found {
+            let ours = &self.history.local.peer_urls;
+            check_addresses(self.core.id(), ours, &members).map_err(Ended::Swapped)?;
+        }
+        let mut peers = self.hints.clone();
+        let known = members
+            .members
+            .values()
+            .filter(|member| !member.peer_urls.is_empty());
+        peers.extend(known.map(|member| (member.id, member.peer_urls.clone())));
+        peers.retain(|id, _| *id != self.core.id() && !members.removed.contains(id));
+        let gone: Vec<u64> = members.removed.difference(&self.gone).copied().collect();
+        for id in gone {
+            self.hints.remove(&id);
+            self.transport.disconnect(id);
+            self.metrics.network.forget(self.core.id(), id);
+            self.gone.insert(id);
+        }
+        let failed = |error| {
+            Ended::Failed(format!(
+                "cannot start a thread for a peer connection: {error}"
+            ))
+        };
+        self.transport.set_peers(&peers).map_err(failed)
+    }
+
+    /// The member to whom a message for `id` would go.
+    pub(super) fn urls_of(&self, id: MemberId) -> Vec<String> {
+        let member = self.core.members().iter().find(|member| member.id == id.0);
+        member
+            .map(|member| member.peer_urls.clone())
+            .filter(|urls| !urls.is_empty())
+            .or_else(|| self.hints.get(&id.0).cloned())
+            .unwrap_or_default()
+    }
+}

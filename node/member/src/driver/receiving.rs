@@ -1,0 +1,143 @@
+//! A snapshot that arrives from a peer: its chunks go to the disk, and when all are there the
+//! driver hears of it.
+//!
+//! Runs on the thread of the connection. Must not know: how a snapshot travels, whether it is
+//! wanted.
+
+use crate::driver::event::{Event, ReceivedSnapshot};
+use crate::driver::history::HISTORY_DIR;
+use crate::driver::shared::Shared;
+use crate::reply::Reply;
+use crate::transport::{BEAT, Beat, IncomingSnapshot, SnapshotOffer, SnapshotTurn, TransferError};
+use prometheus::Histogram;
+use quorate_base::codec::{MEMBERSHIP_IDS_MAX, Reader};
+use quorate_base::env::Disk;
+use quorate_base::env::threads::wait_for;
+use quorate_raft::{LogIndex, SnapshotMeta};
+use quorate_storage::revision_log::{AppliedMark, Error, SnapshotId, SnapshotReceiver};
+use std::sync::Arc;
+
+/// The position that a manifest carries along.
+pub fn decode_meta(bytes: &[u8]) -> Option<SnapshotMeta> {
+    Reader::new(bytes, MEMBERSHIP_IDS_MAX).read_all().ok()
+}
+
+pub struct Receiving {
+    shared: Arc<Shared>,
+    from: u64,
+    offer: SnapshotOffer,
+    turn: SnapshotTurn,
+    receiver: SnapshotReceiver,
+    began_ns: u64,
+    /// Is told how long it took until all was here and verified.
+    save_seconds: Histogram,
+}
+
+impl Receiving {
+    /// Begins with what is left of earlier tries.
+    pub fn begin(
+        shared: Arc<Shared>,
+        disk: Arc<dyn Disk>,
+        from: u64,
+        offer: SnapshotOffer,
+        turn: SnapshotTurn,
+        beat: Beat<'_>,
+        save_seconds: Histogram,
+    ) -> Result<Self, TransferError> {
+        let receiver = SnapshotReceiver::begin(disk, HISTORY_DIR, &offer.manifest, beat)
+            .map_err(TransferError::snapshot)?;
+        check_position(&offer.meta, receiver.meta(), &receiver.mark())?;
+        Ok(Self {
+            began_ns: shared.clock.monotonic_ns(),
+            save_seconds,
+            shared,
+            from,
+            offer,
+            turn,
+            receiver,
+        })
+    }
+}
+
+impl IncomingSnapshot for Receiving {
+    fn missing(&self) -> Box<dyn Iterator<Item = u32> + '_> {
+        Box::new(self.receiver.missing())
+    }
+
+    fn write_chunk(
+        &mut self,
+        snapshot: u64,
+        number: u32,
+        bytes: &[u8],
+    ) -> Result<(), TransferError> {
+        let written = self
+            .receiver
+            .write_chunk(SnapshotId(snapshot), number, bytes);
+        match written {
+            Ok(_) => Ok(()),
+            // It stays on the list of what is missing.
+            Err(error @ Error::ChunkRefused { .. }) => {
+                tracing::warn!(%error, "a chunk of a snapshot is asked for again");
+                Ok(())
+            }
+            Err(error) => Err(TransferError::snapshot(error)),
+        }
+    }
+
+    fn install(mut self: Box<Self>, beat: Beat<'_>) -> Result<LogIndex, TransferError> {
+        self.receiver
+            .verify(beat)
+            .map_err(TransferError::snapshot)?;
+        let (done, mut installed) = Reply::channel();
+        let Self {
+            shared,
+            from,
+            offer,
+            turn,
+            receiver,
+            began_ns,
+            save_seconds,
+        } = *self;
+        save_seconds.observe(shared.clock.seconds_since(began_ns));
+        let SnapshotOffer { term, meta, .. } = offer;
+        let snapshot = ReceivedSnapshot {
+            from,
+            term,
+            meta,
+            receiver,
+            turn,
+            done,
+        };
+        let event = Event::SnapshotReceived(Box::new(snapshot));
+        if shared.turns.inbox.push_always(event).is_err() {
+            return Err(TransferError::Protocol("the node is stopping"));
+        }
+        loop {
+            match wait_for(&mut installed, BEAT) {
+                // Without an answer the member has ended.
+                Some(last) => return Ok(last.unwrap_or(LogIndex(0))),
+                None => beat()?,
+            }
+        }
+    }
+}
+
+/// The offer, the position in the manifest and the mark of the state must say the same: whoever
+/// installs by one of them would else not be where the others say (D3).
+fn check_position(
+    offered: &SnapshotMeta,
+    in_manifest: &[u8],
+    mark: &AppliedMark,
+) -> Result<(), TransferError> {
+    if decode_meta(in_manifest).as_ref() != Some(offered) {
+        return Err(TransferError::Protocol(
+            "offer and manifest name different positions",
+        ));
+    }
+    if mark.applied != offered.last || mark.membership_index != offered.membership_index {
+        return Err(TransferError::Protocol(
+            "the state in the snapshot stands elsewhere than the offer says",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! The thread that reads the stored history again, slowly, in search of damage.
+//!
+//! Must not know: what is done about damage (`core/history.rs`).
+
+use crate::driver::background::BackgroundThread;
+use crate::metrics::Metrics;
+use quorate_base::env::Clock;
+use quorate_storage::revision_log::{Scrubbed, Scrubber};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Bytes read per second: a few hundredths of what a slow disk can do. 2 GiB take nine minutes.
+const BYTES_PER_S: u64 = 4 << 20;
+/// Bytes read at once.
+const STEP_BYTES: u64 = 1 << 20;
+/// A pass begins so long after the one before has ended: what is at rest rots slowly.
+const PASS_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// How often it looks whether somebody could not read something, which begins a pass early.
+const IDLE: Duration = Duration::from_secs(5);
+
+pub fn start(
+    mut scrubber: Scrubber,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+) -> std::io::Result<BackgroundThread> {
+    let rest = Duration::from_millis(1000 * STEP_BYTES / BYTES_PER_S);
+    let mut next_pass_ns = 0;
+    BackgroundThread::start("scrub", move || {
+        if clock.monotonic_ns() < next_pass_ns && !scrubber.take_suspicion() {
+            return Some(IDLE);
+        }
+        next_pass_ns = 0;
+        match scrubber.step(STEP_BYTES) {
+            Ok(Scrubbed::Read(bytes)) => {
+                metrics.storage.history_scrubbed_bytes.inc_by(bytes);
+                Some(rest)
+            }
+            Ok(Scrubbed::Finished) => {
+                let pass_ns = u64::try_from(PASS_EVERY.as_nanos()).unwrap_or(u64::MAX);
+                next_pass_ns = clock.monotonic_ns().saturating_add(pass_ns);
+                let now_s = i64::try_from(clock.unix_ms() / 1_000).unwrap_or(i64::MAX);
+                metrics.storage.history_scrub_last.set(now_s);
+                Some(IDLE)
+            }
+            // The history is replaced as a whole: there is no use in reading on.
+            Err(error) if error.is_corrupt() => None,
+            Err(error) => {
+                tracing::warn!(%error, "the history could not be read; it is tried again");
+                Some(IDLE)
+            }
+        }
+    })
+}

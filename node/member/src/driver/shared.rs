@@ -1,0 +1,28 @@
+//! What the threads around a member share with its driver.
+//!
+//! Must not know: what any of them does with it.
+
+use crate::driver::turns::Turns;
+use crate::driver::volume::Volume;
+use crate::types::MemberStatus;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::env::Clock;
+use quorate_kv as kv;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use tokio::sync::Notify;
+
+/// The way in, and what is shown to everybody.
+pub struct Shared {
+    pub turns: Arc<Turns>,
+    pub status: ArcSwap<MemberStatus>,
+    pub reader: ArcSwapOption<kv::Reader>,
+    pub applied: Notify,
+    pub is_watched: AtomicBool,
+    /// Random, new at every start: tells our requests from those of an earlier life.
+    pub boot_nonce: u64,
+    pub next_request: AtomicU64,
+    pub request_bytes_max: usize,
+    pub clock: Arc<dyn Clock>,
+    pub volume: Volume,
+}

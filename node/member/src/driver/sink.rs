@@ -1,0 +1,288 @@
+//! What transport's threads tell the replica: messages, connections, and who may connect at all.
+//!
+//! What a peer wants proposed is checked here, on the connection's own thread: the log must hold
+//! nothing that the members cannot apply. Must not know: what Raft's messages mean.
+
+use crate::core::input::Input;
+use crate::driver::event::Event;
+use crate::driver::inbox::INBOX_MAX;
+use crate::driver::receiving::Receiving;
+use crate::driver::room::Room;
+use crate::driver::shared::Shared;
+use crate::driver::timed::TimedDisk;
+use crate::metrics::{Metrics, PeerMetrics};
+use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage};
+use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
+use quorate_base::env::Disk;
+use quorate_base::env::locks::Mutex;
+use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_kv::{self as kv, Inadmissible};
+use quorate_raft::{MemberId, mark};
+use quorate_storage::{PeerDecision, PeerRefusal, PeersSeen};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often it is said that a peer sends what cannot be proposed.
+const COMPLAINT_MS: u64 = 1000;
+
+/// The replica, as transport sees it.
+pub struct PeerSink {
+    shared: Arc<Shared>,
+    metrics: Arc<Metrics>,
+    /// The counters of each peer that has been connected.
+    counters: Mutex<BTreeMap<u64, PeerMetrics>>,
+    room: Room,
+    seen: Arc<Mutex<PeersSeen>>,
+    /// The last life of each peer that was refused: reported once, not at every attempt.
+    reported: Mutex<BTreeMap<u64, PeerLife>>,
+    /// When it was last said that a peer sends what cannot be proposed, ms.
+    complained: Mutex<BTreeMap<u64, u64>>,
+    disk: Arc<dyn Disk>,
+}
+
+impl PeerSink {
+    pub fn new(
+        shared: Arc<Shared>,
+        metrics: Arc<Metrics>,
+        seen: Arc<Mutex<PeersSeen>>,
+        disk: Arc<dyn Disk>,
+    ) -> Self {
+        Self {
+            shared,
+            metrics,
+            counters: Mutex::default(),
+            room: Room::default(),
+            seen,
+            reported: Mutex::default(),
+            complained: Mutex::default(),
+            disk,
+        }
+    }
+
+    fn push(&self, event: Event) {
+        // Raft repeats what is dropped here.
+        if self.shared.turns.inbox.push(event, INBOX_MAX).is_err() {
+            self.metrics.replica.messages_dropped.inc();
+        }
+    }
+
+    /// Takes out of a forward what may not be proposed, and has the sender told so.
+    fn check_forward(&self, from: u64, message: &mut PeerMessage) {
+        let PeerMessage::Forward { term, commands } = message else {
+            return;
+        };
+        let (term, bytes_max) = (*term, self.shared.request_bytes_max);
+        let is_short = self.shared.volume.is_short();
+        let (mut inadmissible, mut no_space) = (Vec::new(), Vec::new());
+        commands.retain(|(counter, command)| {
+            match kv::admit(command, from, bytes_max) {
+                Ok(added_bytes) if added_bytes > 0 && is_short => no_space.push(*counter),
+                Ok(_) => return true,
+                Err(why) => {
+                    inadmissible.push(*counter);
+                    self.complain(from, &why);
+                }
+            }
+            false
+        });
+        for (why, counters) in [
+            (ForwardRefusal::Inadmissible, inadmissible),
+            (ForwardRefusal::NoSpace, no_space),
+        ] {
+            if !counters.is_empty() {
+                self.push(Event::Input(Input::ForwardRefused {
+                    from,
+                    term,
+                    why,
+                    counters,
+                }));
+            }
+        }
+    }
+
+    fn complain(&self, from: u64, why: &Inadmissible) {
+        let now_ms = self.now_ms();
+        let mut complained = self.complained.lock();
+        // Only members of the cluster get here, so the map stays small.
+        let again = complained
+            .get(&from)
+            .is_none_or(|before| before + COMPLAINT_MS <= now_ms);
+        if again {
+            complained.insert(from, now_ms);
+            tracing::error!(
+                peer = %MemberId(from),
+                %why,
+                "refused to propose a command of a peer: it runs another version or is faulty; \
+                 nothing was proposed"
+            );
+        }
+    }
+
+    /// Notes how long a probe of ours took to come back.
+    fn observe_round_trip(&self, from: u64, sent_ns: u64) {
+        let now_ns = self.shared.clock.monotonic_ns();
+        // Later than now, or from before this process: not ours.
+        let Some(took_ns) = now_ns.checked_sub(sent_ns) else {
+            return;
+        };
+        if let Some(counters) = self.counters.lock().get(&from) {
+            let took = Duration::from_nanos(took_ns);
+            counters.round_trip_seconds.observe(took.as_secs_f64());
+        }
+    }
+
+    /// Remembers a life of a peer. When there is no room for another one, whoever is no member now
+    /// makes it.
+    fn introduce(
+        &self,
+        seen: &mut PeersSeen,
+        peer: u64,
+        life: PeerLife,
+        known: bool,
+    ) -> Result<PeerDecision, quorate_storage::Error> {
+        if seen.is_full()
+            && let Some(reader) = self.shared.reader.load().as_ref()
+        {
+            let members = reader.members();
+            seen.retain(&members.members.keys().copied().map(MemberId).collect())?;
+        }
+        seen.introduce(MemberId(peer), life, known)
+    }
+}
+
+impl Sink for PeerSink {
+    fn deliver(&self, from: u64, mut messages: Vec<PeerMessage>, bytes: usize) {
+        messages.retain_mut(|message| {
+            if let PeerMessage::Pong { sent_ns } = message {
+                self.observe_round_trip(from, *sent_ns);
+                return false;
+            }
+            self.check_forward(from, message);
+            true
+        });
+        if messages.is_empty() {
+            return;
+        }
+        let Some(held) = self.room.take(messages.len(), bytes) else {
+            let dropped = messages.len() as u64;
+            self.metrics.replica.messages_dropped.inc_by(dropped);
+            return;
+        };
+        let event = Event::Messages {
+            from,
+            messages,
+            held,
+        };
+        if self.shared.turns.bring(event, INBOX_MAX).is_err() {
+            self.metrics.replica.messages_dropped.inc();
+        }
+    }
+
+    fn counters(&self, local: u64, peer: u64) -> PeerMetrics {
+        let counters = self.metrics.network.peer(local, peer);
+        self.counters.lock().insert(peer, counters.clone());
+        counters
+    }
+
+    fn admit(
+        &self,
+        local: u64,
+        peer: u64,
+        life: PeerLife,
+        known: bool,
+    ) -> Result<(), HelloRefusal> {
+        let reader = self.shared.reader.load();
+        if reader
+            .as_ref()
+            .is_some_and(|reader| reader.members().removed.contains(&peer))
+        {
+            return Err(HelloRefusal::Removed);
+        }
+        let mut seen = self.seen.lock();
+        // A handshake may outlast the member that began it, and a peer names its directory
+        // differently to the next member in this process.
+        if self.shared.status.load().member_id != local {
+            return Err(HelloRefusal::NotReady);
+        }
+        let why = match self.introduce(&mut seen, peer, life, known) {
+            Ok(PeerDecision::Accept | PeerDecision::AcceptNew) => return Ok(()),
+            Ok(PeerDecision::Unseen) => return Err(HelloRefusal::Unconfirmed),
+            Ok(PeerDecision::Refuse(why)) => why,
+            Err(error) => {
+                mark!("peer: cannot be remembered");
+                tracing::error!(%error, "cannot remember the life of a peer");
+                return Err(HelloRefusal::Busy);
+            }
+        };
+        // Only of peers that were seen something is known that they could contradict, so the map
+        // stays small.
+        if self.reported.lock().insert(peer, life) != Some(life) {
+            tracing::error!(
+                peer = %MemberId(peer),
+                %why,
+                "refused a caller under the name of a peer: its data directory is an older copy, a \
+                 second one, or a new one under an old ID; remove that member and add a new one"
+            );
+        }
+        Err(match why {
+            PeerRefusal::OtherDirectory => HelloRefusal::OtherDirectory,
+            PeerRefusal::OlderStart { seen, .. } | PeerRefusal::CopiedDirectory { seen } => {
+                HelloRefusal::Stale(seen)
+            }
+        })
+    }
+
+    fn leads(&self, peer: u64) -> bool {
+        self.shared.status.load().leader == peer
+    }
+
+    fn seen(&self, peer: u64) -> Option<PeerStart> {
+        self.seen.lock().start_of(MemberId(peer))
+    }
+
+    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>> {
+        let found = kv::Members::decode(membership).ok()?;
+        let urls = found.members.get(&peer)?.peer_urls.clone();
+        (!urls.is_empty()).then_some(urls)
+    }
+
+    fn refused(&self, member: u64, by: u64, why: HelloRefusal) {
+        self.push(Event::Input(Input::PeerRefused { member, by, why }));
+    }
+
+    fn connected(&self, peer: u64, peer_urls: &[String]) {
+        self.push(Event::PeerConnected {
+            peer,
+            peer_urls: peer_urls.to_vec(),
+        });
+    }
+
+    fn membership(&self) -> Option<Vec<u8>> {
+        let reader = self.shared.reader.load();
+        reader.as_ref().map(|reader| reader.members().encode())
+    }
+
+    fn begin_snapshot(
+        &self,
+        from: u64,
+        offer: SnapshotOffer,
+        turn: SnapshotTurn,
+        beat: Beat<'_>,
+    ) -> Result<Box<dyn IncomingSnapshot>, TransferError> {
+        let (shared, storage) = (Arc::clone(&self.shared), &self.metrics.storage);
+        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&shared.clock));
+        let disk = Arc::new(TimedDisk::new(
+            disk,
+            clock,
+            storage.snapshot_sync_seconds.clone(),
+        ));
+        let save_seconds = storage.snapshot_save_seconds.clone();
+        let receiving = Receiving::begin(shared, disk, from, offer, turn, beat, save_seconds)?;
+        Ok(Box::new(receiving))
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.shared.clock.monotonic_ns() / 1_000_000
+    }
+}

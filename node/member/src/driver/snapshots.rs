@@ -1,0 +1,261 @@
+//! Snapshots, as far as they are the driver's: when one is sent, and how one that has arrived takes
+//! the place of what is here.
+//!
+//! Installing is state first (durable, swapped atomically), log second, core third; a start after a
+//! crash in between ends it (D3, D8). A state that only takes the place of a damaged one leaves log
+//! and core as they are. Opening a state takes seconds when it has many keys: a thread does it, and
+//! the member goes on to answer its leader.
+//! Must not know: what a snapshot contains, how it travels.
+
+use crate::driver::background::BackgroundThread;
+use crate::driver::disk::DiskJob;
+use crate::driver::event::{Event, ReceivedSnapshot};
+use crate::driver::history::HISTORY_DIR;
+use crate::driver::sending::{Kept, Sending};
+use crate::driver::{Driver, Ended};
+use crate::reply::Reply;
+use crate::transport::SnapshotTurn;
+use prometheus::IntGauge;
+use quorate_base::env::threads::{spawn, wait};
+use quorate_kv as kv;
+use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term, mark};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A snapshot whose state takes the place of ours. Dropping it waits for the thread that does so.
+pub struct Exchange {
+    /// Applied when it began.
+    before: EntryId,
+    from: u64,
+    term: Term,
+    meta: SnapshotMeta,
+    /// Told the last index installed, or 0.
+    done: Reply<LogIndex>,
+    _in_progress: InProgress,
+    /// Until the end no other snapshot arrives.
+    _turn: SnapshotTurn,
+    _thread: BackgroundThread,
+}
+
+/// Shows that a state is exchanged, until it is dropped.
+struct InProgress(IntGauge);
+
+impl InProgress {
+    fn begin(gauge: &IntGauge) -> Self {
+        gauge.set(1);
+        Self(gauge.clone())
+    }
+}
+
+impl Drop for InProgress {
+    fn drop(&mut self) {
+        self.0.set(0);
+    }
+}
+
+impl Driver {
+    /// Begins to send a snapshot on a thread of its own.
+    pub fn send_snapshot(&mut self, wanted: SnapshotWanted) {
+        let to = wanted.to.0;
+        if self.transfers.is_under_way(to) {
+            // The core hears of it when that has ended, or may be tried again.
+            return;
+        }
+        let may_send = self.transfers.has_room() && self.exchange.is_none();
+        let sending = may_send.then(|| self.sending(&wanted));
+        let inbox = self.shared.turns.inbox.clone();
+        let spawned = sending.flatten().map(|sending| {
+            spawn("snapshot", move || {
+                let peer = MemberId(to);
+                tracing::info!(%peer, "sending a snapshot");
+                let outcome = sending.run().map_err(|error| {
+                    tracing::warn!(%peer, %error, "snapshot not sent");
+                });
+                // The node may have stopped meanwhile.
+                let _ = inbox.push_always(Event::SnapshotSent { to, outcome });
+            })
+        });
+        match spawned {
+            Some(Ok(_)) => {
+                self.transfers.begin(to, self.core.now_ms());
+                let counters = self.metrics.network.peer(self.core.id(), to);
+                counters.snapshot_sends_inflight.set(1);
+            }
+            // The core asks again when the peer still needs one.
+            Some(Err(_)) | None => {
+                self.core.snapshot_sent(to, Err(()));
+            }
+        }
+    }
+
+    /// What a transfer needs; `None` when the log no longer tells the membership there.
+    fn sending(&self, wanted: &SnapshotWanted) -> Option<Sending> {
+        let snapshotter = self.core.store().log().snapshotter();
+        let at = snapshotter.mark().applied.index.max(wanted.at_least);
+        Some(Sending {
+            local: self.history.local.clone(),
+            to: wanted.to.0,
+            urls: self.urls_of(wanted.to),
+            term: wanted.term,
+            at_least: wanted.at_least,
+            meta: self.core.snapshot_meta(at)?,
+            snapshotter,
+            kept: Arc::clone(&self.kept),
+        })
+    }
+
+    /// A transfer has ended. The core hears of a failure only when another try may begin: it asks
+    /// for that with the peer's next sign of life.
+    pub fn snapshot_sent(&mut self, to: u64, outcome: Result<LogIndex, ()>) {
+        let counters = self.metrics.network.peer(self.core.id(), to);
+        counters.snapshot_sends_inflight.set(0);
+        let took_ms = self.transfers.end(to, outcome.is_ok(), self.core.now_ms());
+        if let Some(took_ms) = took_ms {
+            let took = Duration::from_millis(took_ms);
+            counters.snapshot_send_seconds.observe(took.as_secs_f64());
+        }
+        if outcome.is_ok() {
+            counters.snapshot_sends.inc();
+            self.core.snapshot_sent(to, outcome);
+        } else {
+            counters.snapshot_send_failures.inc();
+        }
+    }
+
+    /// Lets transfers begin again whose pause has ended.
+    pub fn resume_transfers(&mut self) {
+        for to in self.transfers.resume(self.core.now_ms()) {
+            let outcome = Err(());
+            self.core.snapshot_sent(to, outcome);
+        }
+        if self.transfers.is_empty() && self.kept.try_lock().is_some_and(|kept| kept.is_some()) {
+            // Removing its files may take a while. Without a thread it is done here.
+            let kept = std::mem::take(&mut self.kept);
+            let _ = spawn("snapshot", move || drop(kept));
+        }
+    }
+
+    /// Begins to install a snapshot, if it is news.
+    pub fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
+        // Whoever waited for the log here would serve nobody until there is room.
+        let full = self.disk.lacks_room().then_some("the log waits for space");
+        let (from, term, meta) = (snapshot.from, snapshot.term, &snapshot.meta);
+        let judged = self.core.judge_snapshot(from, term, meta);
+        if let Err(why) = full.map_or(judged, Err) {
+            tracing::warn!(from = %MemberId(from), last = %meta.last, why, "not installed");
+            mark!("snapshot: refused on arrival");
+            // A leader that has missed the end of an earlier transfer must hear that all of it is
+            // here, or it sends the same snapshot for ever.
+            let is_held = !self.core.follows_snapshot(meta);
+            let held = if is_held {
+                meta.last.index
+            } else {
+                LogIndex(0)
+            };
+            snapshot.done.send(held);
+            return Ok(());
+        }
+        // The term is durable before the state that names it, and what came before the snapshot
+        // reaches the log before the log's new beginning.
+        self.core.collect();
+        self.carry_out()?;
+        self.on_disk(DiskJob::Barrier)?;
+        self.exchange = Some(self.exchange_state(snapshot)?);
+        Ok(())
+    }
+
+    /// Has a thread put the received state in the place of ours, or leave ours when that fails.
+    fn exchange_state(&mut self, snapshot: ReceivedSnapshot) -> Result<Exchange, Ended> {
+        let in_progress = InProgress::begin(&self.metrics.replica.snapshot_apply_in_progress);
+        let before = self.core.applied();
+        self.background.clear();
+        // Its links go with the old state: who sends it fails, and nobody else begins to.
+        self.kept = Kept::default();
+        self.shared.reader.store(None);
+        let ReceivedSnapshot {
+            from,
+            term,
+            meta,
+            mut receiver,
+            turn,
+            done,
+        } = snapshot;
+        let (disk, options) = (Arc::clone(&self.history.disk), self.history.options);
+        let inbox = self.shared.turns.inbox.clone();
+        let mut keys = Some(self.core.begin_exchange());
+        let thread = BackgroundThread::start("history", move || {
+            // They make room for those that come.
+            drop(keys.take()?);
+            if let Err(error) = receiver.install(&options) {
+                tracing::warn!(%error, "a snapshot could not be installed");
+            }
+            let opened = kv::Store::open(Arc::clone(&disk), HISTORY_DIR, options);
+            let opened = Box::new(opened.map(|(store, _)| store));
+            // The node may have stopped meanwhile.
+            let _ = inbox.push_always(Event::StateOpened(opened));
+            None
+        });
+        let thread = thread.map_err(|error| {
+            Ended::Failed(format!("cannot start a thread for a snapshot: {error}"))
+        })?;
+        Ok(Exchange {
+            before,
+            from,
+            term,
+            meta,
+            done,
+            _in_progress: in_progress,
+            _turn: turn,
+            _thread: thread,
+        })
+    }
+
+    /// The state is there: log and core follow it. What was applied before stays applied: nobody
+    /// reads anything older than he has.
+    pub fn state_opened(&mut self, opened: Result<kv::Store, kv::Fatal>) -> Result<(), Ended> {
+        let Some(exchange) = self.exchange.take() else {
+            return Ok(());
+        };
+        let mut store = opened
+            .map_err(|error| Ended::Failed(format!("cannot open the state machine: {error}")))?;
+        store.answer_only(self.shared.boot_nonce);
+        let (before, last) = (exchange.before, exchange.meta.last);
+        let is_complete = store.applied() == last;
+        let caught_up = self.core.exchange_store(store, before, last);
+        if !caught_up.map_err(|fatal| Ended::Failed(fatal.to_string()))? {
+            return Err(Ended::Failed(
+                "the state on disk is older than the one that was in memory, and only the log on \
+                 disk has what it lacks; start the member again"
+                    .to_owned(),
+            ));
+        }
+        self.serve_state()?;
+        self.core.collect();
+        self.carry_out()?;
+        if is_complete && self.core.follows_snapshot(&exchange.meta) {
+            let base = Box::new(exchange.meta.clone());
+            self.on_disk(|told| DiskJob::SaveBase(base, told))?;
+            let (from, term) = (exchange.from, exchange.term);
+            if !self
+                .core
+                .install_snapshot(from, term, exchange.meta.clone())
+            {
+                return Err(Ended::Failed(format!(
+                    "the core refused the snapshot at {last} after its installation; start the \
+                     member again"
+                )));
+            }
+        }
+        self.core.state_replaced(before);
+        let installed = if is_complete { last.index } else { LogIndex(0) };
+        exchange.done.send(installed);
+        Ok(())
+    }
+
+    /// Hands a job to the disk thread and waits until it is done.
+    pub fn on_disk(&self, job: impl FnOnce(Reply<()>) -> DiskJob) -> Result<(), Ended> {
+        let (told, done) = Reply::channel();
+        self.disk.push(job(told));
+        wait(done).map_err(|_| Ended::Failed("the disk thread has failed".to_owned()))
+    }
+}

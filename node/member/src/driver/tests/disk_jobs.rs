@@ -1,0 +1,183 @@
+//! The driver and its disk without a thread between them: the test says how much of what was asked
+//! for is done when the process ends, and how time passes.
+
+use super::install::{driver_with, member, open, running, state, wal};
+use crate::auto_compaction::tests::HandClock;
+use crate::core::tests::lone::{entry, put};
+use crate::driver::disk::{DiskJob, DiskThread, Owner};
+use crate::driver::event::Event;
+use crate::driver::room::Room;
+use crate::driver::{Driver, Ended};
+use crate::life::genesis::NewMember;
+use crate::peer::PeerMessage;
+use quorate_base::env::sim::SimDisk;
+use quorate_raft::{
+    Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Persist, PersistId, Term,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_millis(100);
+/// Where both logs end.
+const LAST: u64 = 4;
+
+fn id(term: u64, index: u64) -> EntryId {
+    EntryId {
+        term: Term(term),
+        index: LogIndex(index),
+    }
+}
+
+/// What the leader of a term has appended behind the first entry.
+fn appended(term: u64, value: &[u8]) -> impl Iterator<Item = Entry> {
+    (2..=LAST).map(move |index| entry(term, index, &put(term, index, value)))
+}
+
+/// The disk of a member that led term 1 until it was cut off: nobody else has what it appended.
+fn deposed(new: &NewMember) -> SimDisk {
+    let disk = SimDisk::new(0);
+    let (mut wal, _) = wal(&disk, 1);
+    let hard_state = HardState {
+        term: Term(1),
+        vote: None,
+    };
+    wal.append(&[Persist {
+        id: PersistId(1),
+        hard_state: Some(hard_state),
+        entries: new
+            .first_entry
+            .clone()
+            .into_iter()
+            .chain(appended(1, b"x"))
+            .collect(),
+    }])
+    .unwrap();
+    wal.sync().unwrap();
+    drop(state(&disk, new, 1));
+    disk
+}
+
+/// The leader of term 2 replaces all that, and says that it is committed.
+fn replaced(new: &NewMember) -> Event {
+    replaced_by(new, b"x")
+}
+
+fn replaced_by(new: &NewMember, value: &[u8]) -> Event {
+    let leader = new.member_id ^ 1;
+    let envelope = Envelope {
+        from: MemberId(leader),
+        to: MemberId(new.member_id),
+        term: Term(2),
+        message: Message::Append {
+            prev: id(1, 1),
+            entries: appended(2, value).collect(),
+            commit: LogIndex(LAST),
+        },
+    };
+    Event::Messages {
+        from: leader,
+        messages: vec![PeerMessage::Raft(envelope)],
+        held: Room::default().take(1, 0).unwrap(),
+    }
+}
+
+/// That member, started again.
+fn started(disk: &SimDisk, new: &NewMember) -> (Driver, Owner, Arc<HandClock>) {
+    let clock = Arc::new(HandClock::default());
+    let begin = DiskThread::without_thread;
+    let (driver, owner) = running(disk, new, clock.clone(), Vec::new(), begin);
+    (driver, owner, clock)
+}
+
+/// Runs that member until `jobs_max` jobs of its disk are done, and starts it again. Returns the
+/// last entry that it applies then, and how many jobs there were.
+fn applied_after(base: &SimDisk, new: &NewMember, jobs_max: usize) -> (EntryId, usize) {
+    let disk = base.fork(0);
+    let (mut driver, mut owner, clock) = started(&disk, new);
+    let (mut batch, mut jobs, mut done) = (vec![replaced(new)], Vec::new(), 0);
+    for _ in 0..4 {
+        clock.advance(TICK);
+        driver.turn(&mut batch).unwrap();
+        owner.queue.wait_and_drain(&mut jobs, Duration::ZERO);
+        jobs.truncate(jobs_max - done);
+        done += jobs.len();
+        owner.carry_out(&mut jobs).unwrap();
+        let completions = &driver.shared.turns.inbox;
+        completions.wait_and_drain(&mut batch, Duration::ZERO);
+    }
+    // The last that is written is what the log knows to be synced and committed.
+    owner.carry_out(&mut vec![DiskJob::Stop]).unwrap();
+    drop((driver, owner));
+    let (_, mut core) = open(&disk, new, 3);
+    core.tick();
+    core.collect();
+    core.apply(&mut |_, _| {}).unwrap();
+    (core.applied(), done)
+}
+
+#[test]
+fn a_process_that_ends_between_any_two_jobs_of_its_disk_applies_nothing_uncommitted() {
+    let new = member();
+    let base = deposed(&new);
+    let (applied, jobs) = applied_after(&base, &new, usize::MAX);
+    assert_eq!(
+        applied,
+        id(2, LAST),
+        "the next start knows what is committed"
+    );
+    assert!(jobs > 1, "{jobs} jobs");
+    for jobs_max in 0..jobs {
+        let (applied, _) = applied_after(&base, &new, jobs_max);
+        assert!(
+            applied == id(1, 1) || applied.term == Term(2),
+            "ended after {jobs_max} of {jobs} jobs, it applies {applied}, which nobody has committed"
+        );
+    }
+}
+
+#[test]
+fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
+    let new = member();
+    let (mut driver, _owner, clock) = started(&deposed(&new), &new);
+    driver.turn(&mut vec![replaced(&new)]).unwrap();
+    // Its sync was under way when the process was stopped for an hour.
+    clock.advance(Duration::from_secs(3600));
+    driver.turn(&mut Vec::new()).unwrap();
+    // A disk that does not answer while the process runs hangs.
+    let ended = (0..100).find_map(|_| {
+        clock.advance(TICK);
+        driver.turn(&mut Vec::new()).err()
+    });
+    let Some(Ended::Failed(why)) = ended else {
+        panic!("the disk hangs, and the member goes on: {ended:?}");
+    };
+    assert!(why.contains("hangs"), "{why}");
+}
+
+#[test]
+fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
+    let new = member();
+    let (disk, clock) = (deposed(&new), Arc::new(HandClock::default()));
+    let mut driver = driver_with(&disk, &new, clock.clone(), Vec::new());
+    disk.set_full(true);
+    // More than the file of the log has left.
+    let large = replaced_by(&new, &[b'x'; 60_000]);
+    driver.turn(&mut vec![large]).unwrap();
+    while !driver.disk.lacks_room() {
+        std::thread::sleep(Duration::from_millis(1)); // poll interval
+    }
+    for _ in 0..200 {
+        clock.advance(TICK);
+        driver.turn(&mut Vec::new()).expect("it does not hang");
+    }
+    assert!(driver.core.raft().durable() < LogIndex(LAST));
+    disk.set_full(false);
+    let mut batch = Vec::new();
+    while driver.core.raft().durable() < LogIndex(LAST) {
+        let completions = &driver.shared.turns.inbox;
+        completions.wait_and_drain(&mut batch, Duration::from_secs(10));
+        assert!(!batch.is_empty(), "the log did not go on");
+        clock.advance(TICK);
+        driver.turn(&mut batch).expect("nor does it now");
+    }
+}

@@ -1,0 +1,635 @@
+//! Snapshots between members: who may send one and in which term, and the installation cut at every
+//! change it makes to the disk: state, log and core agree afterwards, and are the old ones or the
+//! new ones.
+
+use crate::config::InitialMember;
+use crate::core::Core;
+use crate::core::input::Input;
+use crate::core::tests::lone::{core_config, entry, put, raft_config};
+use crate::driver::disk::DiskThread;
+use crate::driver::event::{Event, ReceivedSnapshot};
+use crate::driver::history::{HISTORY_DIR, History};
+use crate::driver::shared::Shared;
+use crate::driver::sink::PeerSink;
+use crate::driver::turns::Turns;
+use crate::driver::volume::Volume;
+use crate::driver::{Driver, Ended};
+use crate::life::directory::{follow_snapshot, restored};
+use crate::life::genesis::{self, NewMember, WAL_DIR};
+use crate::metrics::Metrics;
+use crate::peer::PeerMessage;
+use crate::reply::{Answer, Reply};
+use crate::transport::{Dialer, Local, PeerPort, SnapshotTurn, Transport};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::codec::Codec;
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::real::SystemClock;
+use quorate_base::env::sim::{Loss, SimDisk};
+use quorate_base::env::{Clock, Disk, Listener};
+use quorate_base::incarnation::OwnLife;
+use quorate_kv::{self as kv, Store};
+use quorate_raft::{
+    Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Node, Payload, Persist,
+    PersistId, SnapshotMeta, SnapshotWanted, Term,
+};
+use quorate_storage::revision_log::{Flushed, Options, Snapshot, SnapshotReceiver};
+use quorate_storage::{PeersSeen, Wal, WalOptions};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+pub const TERM: u64 = 2;
+/// Applied and durable before the installation.
+const OLD: u64 = 5;
+/// Where the log ends before the installation.
+const LOGGED: u64 = 10;
+/// Where the snapshot stands.
+pub const NEW: u64 = 40;
+/// Who leads.
+const LEADER: u64 = 9;
+
+pub fn member() -> NewMember {
+    member_at([1, 2, 3], 0)
+}
+
+/// One of three members that are reached at these ports.
+fn member_at(ports: [u16; 3], number: usize) -> NewMember {
+    let list = ports.map(|port| InitialMember {
+        name: format!("m{port}"),
+        peer_url: format!("http://127.0.0.1:{port}"),
+    });
+    let us = &list[number];
+    genesis::from_static_list(&us.name, std::slice::from_ref(&us.peer_url), &list, "t").unwrap()
+}
+
+/// The same, as it is known here.
+pub const LEADER_LIFE: OwnLife = OwnLife::new([9; 16], 1, 9);
+
+fn log(new: &NewMember, last: u64) -> Vec<Entry> {
+    let first = new.first_entry.clone();
+    let rest = (2..=last).map(|index| entry(TERM, index, &put(1, index, &[index as u8; 300])));
+    first.into_iter().chain(rest).collect()
+}
+
+fn options() -> Options {
+    Options {
+        segment_bytes: 4096,
+        background: false,
+        ..Options::default()
+    }
+}
+
+pub fn wal(disk: &SimDisk, incarnation: u64) -> (Wal, quorate_storage::Recovered) {
+    let mut options = WalOptions::new([1; 16], incarnation);
+    options.was_member = incarnation > 1;
+    options.segment_bytes = 64 << 10;
+    Wal::open(disk.door(), WAL_DIR, options).unwrap()
+}
+
+/// The state after `last` entries, durable. Returns its digest.
+pub fn state(disk: &SimDisk, new: &NewMember, last: u64) -> (Store, u64) {
+    disk.door().create_dir(HISTORY_DIR).unwrap();
+    let (mut store, _) = Store::open(disk.door(), HISTORY_DIR, options()).unwrap();
+    for entry in log(new, last) {
+        match &entry.payload {
+            Payload::Empty => store.apply_empty(entry.id),
+            Payload::Command(command) => drop(store.apply(entry.id, command).unwrap()),
+            Payload::Membership {
+                membership,
+                context,
+            } => drop(
+                store
+                    .apply_membership(entry.id, membership, context)
+                    .unwrap(),
+            ),
+        }
+        store.end_batch();
+    }
+    store.log().allow_durable(LogIndex(last));
+    while store.log().flush_step().unwrap() == Flushed::Worked {}
+    let digest = store.digest();
+    (store, digest)
+}
+
+/// A follower that has applied a part of its log, as it lies on its disk; and the digest.
+pub fn follower(new: &NewMember) -> (SimDisk, u64) {
+    let disk = SimDisk::new(0);
+    let (mut wal, _) = wal(&disk, 1);
+    let hard_state = HardState {
+        term: Term(TERM),
+        vote: None,
+    };
+    wal.append(&[Persist {
+        id: PersistId(1),
+        hard_state: Some(hard_state),
+        entries: log(new, LOGGED),
+    }])
+    .unwrap();
+    wal.sync().unwrap();
+    drop(wal);
+    let (store, digest) = state(&disk, new, OLD);
+    drop(store);
+    // What was made so far survives whatever comes.
+    disk.door().sync_dir("").unwrap();
+    (disk, digest)
+}
+
+fn snapshot(new: &NewMember) -> (Snapshot, SnapshotMeta, u64) {
+    snapshot_at(new, NEW)
+}
+
+/// What a leader that has applied so many entries sends.
+pub fn snapshot_at(new: &NewMember, last: u64) -> (Snapshot, SnapshotMeta, u64) {
+    let disk = SimDisk::new(0);
+    let (store, digest) = state(&disk, new, last);
+    let membership = match &log(new, 1)[0].payload {
+        Payload::Membership { membership, .. } => membership.as_ref().clone(),
+        Payload::Empty | Payload::Command(_) => panic!("the first entry is a membership"),
+    };
+    let meta = SnapshotMeta {
+        last: EntryId {
+            term: Term(TERM),
+            index: LogIndex(last),
+        },
+        membership,
+        membership_index: LogIndex(1),
+    };
+    let mut bytes = Vec::new();
+    meta.write(&mut bytes);
+    let snapshot = store.log().snapshotter().take(|_| bytes).unwrap();
+    (snapshot, meta, digest)
+}
+
+/// Opens a member's directory as a start does.
+pub fn open(disk: &SimDisk, new: &NewMember, incarnation: u64) -> (Wal, Core) {
+    let (mut wal, mut recovered) = wal(disk, incarnation);
+    let (store, opened) = Store::open(disk.door(), HISTORY_DIR, options()).unwrap();
+    if let Some(installed) = &opened.installed {
+        follow_snapshot(&mut wal, &mut recovered, installed).unwrap();
+    }
+    let restored = restored(recovered, store.applied(), false);
+    let raft = Node::new(raft_config(new.member_id), restored).unwrap();
+    (wal, Core::new(core_config(new), raft, store))
+}
+
+/// A running member, without peers.
+fn driver(disk: &SimDisk, new: &NewMember) -> Driver {
+    driver_with(disk, new, Arc::new(SystemClock::new()), Vec::new())
+}
+
+/// The same with its own time, where peers may call.
+pub fn driver_with(
+    disk: &SimDisk,
+    new: &NewMember,
+    clock: Arc<dyn Clock>,
+    listeners: Vec<Box<dyn Listener>>,
+) -> Driver {
+    let thread = |wal, turns, clock, metrics| {
+        let thread = DiskThread::start(wal, turns, clock, metrics);
+        (thread.unwrap(), ())
+    };
+    running(disk, new, clock, listeners, thread).0
+}
+
+/// The same by its parts; `begin` makes its disk thread, and whatever goes with it.
+pub fn running<T>(
+    disk: &SimDisk,
+    new: &NewMember,
+    clock: Arc<dyn Clock>,
+    listeners: Vec<Box<dyn Listener>>,
+    begin: impl FnOnce(Wal, Arc<Turns>, Arc<dyn Clock>, Arc<Metrics>) -> (DiskThread, T),
+) -> (Driver, T) {
+    let (wal, core) = open(disk, new, 2);
+    let metrics = Arc::new(Metrics::default());
+    let shared = Arc::new(Shared {
+        turns: Arc::default(),
+        status: ArcSwap::from_pointee(core.status()),
+        reader: ArcSwapOption::empty(),
+        boot_nonce: 1,
+        applied: Notify::new(),
+        is_watched: false.into(),
+        next_request: AtomicU64::new(1),
+        request_bytes_max: 1 << 20,
+        clock: Arc::clone(&clock),
+        volume: Volume::new(disk.door(), Arc::clone(&clock)),
+    });
+    let mut seen = PeersSeen::open(disk.door(), [1; 16], false).unwrap();
+    let leader = LEADER_LIFE.told_to(new.member_id);
+    seen.introduce(MemberId(LEADER), leader, true).unwrap();
+    let members = core.raft().membership().all_voters();
+    for other in members.filter(|id| id.0 != new.member_id) {
+        let life = OwnLife::new([1; 16], 2, 1).told_to(new.member_id);
+        seen.introduce(other, life, true).unwrap();
+    }
+    let seen = Arc::new(Mutex::new(seen));
+    let sink = PeerSink::new(Arc::clone(&shared), Arc::clone(&metrics), seen, disk.door());
+    let port = PeerPort {
+        listeners,
+        dialer: Dialer::real(None),
+    };
+    let transport = Transport::start(port, Arc::new(sink)).unwrap();
+    let (turns, counted) = (Arc::clone(&shared.turns), Arc::clone(&metrics));
+    let (thread, other) = begin(wal, turns, clock, counted);
+    let history = History {
+        disk: disk.door(),
+        options: options(),
+        local: Local {
+            cluster_uuid: new.cluster.uuid,
+            epoch: new.epoch,
+            member: new.member_id,
+            life: OwnLife::new([1; 16], 2, 1),
+            peer_urls: Vec::new(),
+            seeds: Vec::new(),
+            dialer: Dialer::real(None),
+        },
+        log_found: LogIndex(0),
+    };
+    let driver = Driver::new(core, thread, Arc::new(transport), shared, metrics, history);
+    (driver, other)
+}
+
+/// The leader of the present term says that it leads.
+pub fn hear_leader(driver: &mut Driver) {
+    hear_leader_of(driver, LEADER, TERM);
+}
+
+/// Somebody says that it leads in a term.
+pub fn hear_leader_of(driver: &mut Driver, leader: u64, term: u64) {
+    let heartbeat = Envelope {
+        from: MemberId(leader),
+        to: MemberId(driver.core.id()),
+        term: Term(term),
+        message: Message::Heartbeat {
+            commit: LogIndex(0),
+            round: 1,
+        },
+    };
+    driver.core.input(Input::Messages {
+        from: leader,
+        messages: vec![PeerMessage::Raft(heartbeat)],
+    });
+}
+
+/// A whole snapshot, as it lies beside the state.
+pub fn received(disk: Arc<dyn Disk>, snapshot: &Snapshot) -> SnapshotReceiver {
+    let manifest = snapshot.manifest();
+    let mut receiver =
+        SnapshotReceiver::begin(disk, HISTORY_DIR, &manifest, &mut || Ok(())).unwrap();
+    let missing: Vec<u32> = receiver.missing().collect();
+    for number in missing {
+        let chunk = snapshot.chunk(number, true).unwrap();
+        receiver.write_chunk(snapshot.id(), number, &chunk).unwrap();
+    }
+    receiver.verify(&mut || Ok(())).unwrap();
+    receiver
+}
+
+/// A whole snapshot of `from`, to be installed, and who is told of it.
+fn arrived(
+    disk: &SimDisk,
+    (snapshot, meta): (&Snapshot, &SnapshotMeta),
+    from: u64,
+) -> (ReceivedSnapshot, Answer<LogIndex>) {
+    let (done, told) = Reply::channel();
+    let snapshot = ReceivedSnapshot {
+        from,
+        term: Term(TERM),
+        meta: meta.clone(),
+        receiver: received(disk.door(), snapshot),
+        turn: SnapshotTurn::take(&Arc::default()).unwrap(),
+        done,
+    };
+    (snapshot, told)
+}
+
+/// Installs a snapshot to the end, and nothing else.
+pub fn install_whole(driver: &mut Driver, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
+    driver.install(snapshot)?;
+    let mut batch = Vec::new();
+    while driver.exchange.is_some() {
+        let inbox = &driver.shared.turns.inbox;
+        inbox.wait_and_drain(&mut batch, Duration::from_secs(60));
+        batch.drain(..).try_for_each(|event| driver.take(event))?;
+    }
+    Ok(())
+}
+
+/// Installs the snapshot on a copy of `base` whose power goes after `changes`. Returns the disk
+/// afterwards, and whether the installation was cut.
+fn install(
+    base: &SimDisk,
+    new: &NewMember,
+    (snapshot, meta): (&Snapshot, &SnapshotMeta),
+    changes: u64,
+) -> (SimDisk, bool) {
+    let disk = base.fork(0);
+    let mut driver = driver(&disk, new);
+    hear_leader(&mut driver);
+    let (received, mut told) = arrived(&disk, (snapshot, meta), LEADER);
+    disk.stop_after(changes);
+    let ended = install_whole(&mut driver, received);
+    let cut = disk.has_failed();
+    match ended {
+        Ok(()) => assert!(cut || told.try_recv() == Ok(LogIndex(NEW))),
+        Err(Ended::Failed(why)) => assert!(cut, "{why}"),
+        Err(other) => panic!("{other:?}"),
+    }
+    drop(driver);
+    (disk, cut)
+}
+
+#[test]
+fn d03_d08_an_installation_cut_anywhere_leaves_the_old_or_the_new_state_log_and_core() {
+    let new = member();
+    let (base, old_digest) = follower(&new);
+    let (snapshot, meta, new_digest) = snapshot(&new);
+    let mut seen = [0; 2];
+    let mut changes = 0;
+    loop {
+        let mut cut = false;
+        for loss in [Loss::Nothing, Loss::Unsynced, Loss::Torn] {
+            let (disk, was_cut) = install(&base, &new, (&snapshot, &meta), changes);
+            cut |= was_cut;
+            disk.lose_power(loss);
+            let at = format!("cut after {changes} changes, {loss:?}");
+            let (wal, core) = open(&disk, &new, 3);
+            let applied = core.applied().index.0;
+            let (expected, last) = match applied {
+                OLD => (old_digest, LOGGED),
+                NEW => (new_digest, NEW),
+                other => panic!("{at}: the state is at {other}"),
+            };
+            seen[usize::from(applied == NEW)] += 1;
+            assert_eq!(core.store().digest(), expected, "{at}");
+            assert!(
+                wal.last().index.0 >= last,
+                "{at}: the log ends at {}",
+                wal.last()
+            );
+            assert!(was_cut || applied == NEW, "{at}: it was complete");
+            let status = core.raft().status();
+            assert_eq!(status.membership_index, LogIndex(1), "{at}");
+            assert!(
+                status.first.0 <= applied + 1,
+                "{at}: a gap before {}",
+                status.first
+            );
+        }
+        if !cut {
+            break;
+        }
+        changes += 1;
+    }
+    assert!(changes > 5, "{changes} changes were cut");
+    assert!(seen[0] > 0 && seen[1] > 3, "both outcomes occur: {seen:?}");
+}
+
+#[test]
+fn a_member_answers_only_its_leader_while_it_opens_a_received_state() {
+    let new = member();
+    let disk = follower(&new).0;
+    let (snapshot, meta, digest) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    hear_leader(&mut driver);
+    driver.core.collect();
+    driver.core.take_effects();
+    let (snapshot, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
+    driver.install(snapshot).unwrap();
+    hear_leader(&mut driver);
+    let voters = driver.core.raft().membership().all_voters();
+    let other = voters.max().unwrap();
+    let campaign = Envelope {
+        from: other,
+        to: MemberId(driver.core.id()),
+        term: Term(TERM + 1),
+        message: Message::Vote {
+            last: meta.last,
+            transfer: true,
+        },
+    };
+    driver.core.input(Input::Messages {
+        from: other.0,
+        messages: vec![PeerMessage::Raft(campaign)],
+    });
+    driver.core.collect();
+    let sent = driver.core.take_effects().send;
+    assert!(sent.iter().all(|(to, _)| *to == LEADER) && !sent.is_empty());
+    finish_exchange(&mut driver);
+    assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+    assert_eq!(driver.core.store().digest(), digest);
+}
+
+fn finish_exchange(driver: &mut Driver) {
+    while driver.exchange.is_some() {
+        let mut batch = Vec::new();
+        let inbox = &driver.shared.turns.inbox;
+        inbox.wait_and_drain(&mut batch, Duration::from_secs(60));
+        driver.turn(&mut batch).unwrap();
+    }
+}
+
+#[test]
+fn a_snapshot_whose_entries_have_come_meanwhile_leaves_the_log_alone() {
+    let new = member();
+    let disk = follower(&new).0;
+    let (snapshot, meta, digest) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    hear_leader(&mut driver);
+    driver
+        .install(arrived(&disk, (&snapshot, &meta), LEADER).0)
+        .unwrap();
+    let all = log(&new, NEW);
+    let append = Envelope {
+        from: MemberId(LEADER),
+        to: MemberId(driver.core.id()),
+        term: Term(TERM),
+        message: Message::Append {
+            prev: all[0].id,
+            entries: all[1..].into(),
+            commit: LogIndex(NEW),
+        },
+    };
+    let (from, messages) = (LEADER, vec![PeerMessage::Raft(append)]);
+    driver.core.input(Input::Messages { from, messages });
+    finish_exchange(&mut driver);
+    assert_eq!(driver.core.store().digest(), digest);
+}
+
+#[test]
+fn f10_a_history_that_applying_needs_at_every_start_is_given_up_for_a_whole_one() {
+    let new = member();
+    let (disk, _) = follower(&new);
+    let mut driver = driver(&disk, &new);
+    let segment = "history/00000001.rev";
+    let bytes = disk.bytes(segment);
+    let value = bytes.windows(100).position(|found| found == [2; 100]);
+    disk.flip(segment, value.unwrap(), 0);
+    let compare = |index| {
+        let txn = kv::Txn {
+            compare: vec![kv::Compare {
+                interval: kv::Interval::Key("key-2".into()),
+                target: kv::CompareTarget::Value("x".into()),
+                result: kv::CompareResult::Equal,
+            }],
+            success: Vec::new(),
+            failure: Vec::new(),
+        };
+        let request = kv::RequestId {
+            member: 1,
+            counter: index,
+        };
+        let op = kv::Op::Txn(txn);
+        entry(TERM, index, &kv::Command::new(request, op).encode())
+    };
+    // Until the next start it may be mended; what stands in the log then is applied before that.
+    for (log_found, is_given_up) in [(OLD, false), (LOGGED, true)] {
+        driver.history.log_found = LogIndex(log_found);
+        let index = driver.core.applied().index.0 + 1;
+        driver.core.commit(compare(index));
+        let ended = driver.apply().unwrap_err();
+        assert_eq!(
+            matches!(ended, Ended::HistoryLost(_)),
+            is_given_up,
+            "{ended:?}"
+        );
+    }
+}
+
+/// Directories of snapshots that are held for peers.
+fn snapshots(disk: &SimDisk) -> BTreeSet<String> {
+    let files = disk.files().into_iter();
+    let held = files.filter(|path| path.starts_with("history/snapshot-"));
+    held.filter_map(|path| path.split('/').nth(1).map(str::to_owned))
+        .collect()
+}
+
+#[test]
+fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_often() {
+    let new = member();
+    let (disk, _) = follower(&new);
+    let mut driver = driver(&disk, &new);
+    let (mut taken, mut tries) = (BTreeSet::new(), 0);
+    for now_ms in (0..30_000).step_by(50) {
+        driver.core.set_now_us(now_ms * 1000);
+        driver.resume_transfers();
+        driver.send_snapshot(SnapshotWanted {
+            to: MemberId(77),
+            term: Term(TERM),
+            at_least: LogIndex(0),
+        });
+        let mut batch = Vec::new();
+        while driver.transfers.running() > 0 {
+            let inbox = &driver.shared.turns.inbox;
+            inbox.wait_and_drain(&mut batch, Duration::from_secs(1));
+            for event in batch.drain(..) {
+                if let Event::SnapshotSent { to, outcome } = event {
+                    assert_eq!(outcome, Err(()));
+                    driver.snapshot_sent(to, outcome);
+                    tries += 1;
+                }
+            }
+        }
+        taken.extend(snapshots(&disk));
+    }
+    assert_eq!(tries, 7);
+    assert_eq!(taken.len(), 1, "{taken:?}");
+    // Once nobody has needed it for a while, it holds nothing on the disk.
+    for now_ms in [100_000, 200_000] {
+        driver.core.set_now_us(now_ms * 1000);
+        driver.resume_transfers();
+    }
+    for _ in 0..10_000 {
+        if snapshots(&disk).is_empty() {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(2)); // poll interval
+    }
+    panic!("{:?} stay", snapshots(&disk));
+}
+
+#[test]
+fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
+    let new = member();
+    let (disk, _) = follower(&new);
+    let (snapshot, meta, _) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    hear_leader(&mut driver);
+    let (first, _lost) = arrived(&disk, (&snapshot, &meta), LEADER);
+    install_whole(&mut driver, first).unwrap();
+    let (again, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
+    driver.install(again).unwrap();
+    assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+}
+
+#[test]
+fn d05_a_snapshot_of_another_than_the_leader_is_refused_before_anything_is_touched() {
+    let new = member();
+    let (disk, digest) = follower(&new);
+    let (snapshot, meta, _) = snapshot(&new);
+    let mut driver = driver(&disk, &new);
+    // The second one comes from a member that has led before, and follows this leader by now.
+    for from in [LEADER, LEADER + 1] {
+        let (snapshot, mut told) = arrived(&disk, (&snapshot, &meta), from);
+        driver.install(snapshot).unwrap();
+        assert_eq!(told.try_recv(), Ok(LogIndex(0)), "not installed: {from}");
+        assert_eq!(driver.core.applied().index, LogIndex(OLD));
+        assert_eq!(driver.core.store().digest(), digest);
+        hear_leader(&mut driver);
+    }
+}
+
+#[test]
+fn d05_a_snapshot_is_offered_in_the_term_in_which_its_sender_led() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let ports = [1, listener.local_addr().unwrap().port(), 3];
+    let (leader, behind) = (member_at(ports, 0), member_at(ports, 1));
+    let (disk, clock) = (follower(&behind).0, Arc::new(SystemClock::new()));
+    let receiver = driver_with(&disk, &behind, clock, vec![Box::new(listener)]);
+    let local = receiver.history.local.clone();
+    receiver.transport.identify(Some(local));
+    let mut sender = driver(&follower(&leader).0, &leader);
+    assert_eq!(sender.core.raft().term(), Term(TERM), "it follows by now");
+    sender.send_snapshot(SnapshotWanted {
+        to: MemberId(behind.member_id),
+        term: Term(TERM - 1),
+        at_least: LogIndex(OLD),
+    });
+    let mut batch = Vec::new();
+    let offered = loop {
+        let inbox = &receiver.shared.turns.inbox;
+        inbox.wait_and_drain(&mut batch, Duration::from_secs(60));
+        assert!(!batch.is_empty(), "nothing has arrived");
+        let snapshot = batch.drain(..).find_map(|event| match event {
+            Event::SnapshotReceived(snapshot) => Some(snapshot),
+            _ => None,
+        });
+        if let Some(snapshot) = snapshot {
+            break snapshot;
+        }
+    };
+    assert_eq!(offered.term, Term(TERM - 1));
+    offered.done.send(LogIndex(0));
+}
+
+#[test]
+fn n05_a_member_whose_history_does_not_become_durable_any_more_stops_with_the_reason() {
+    let new = member();
+    let (disk, _) = follower(&new);
+    let mut driver = driver(&disk, &new);
+    disk.flip("history/00000001.rev", 100, 0);
+    let store = driver.core.state();
+    for entry in &log(&new, NEW)[OLD as usize..] {
+        if let Payload::Command(command) = &entry.payload {
+            store.apply(entry.id, command).unwrap();
+            store.end_batch();
+        }
+    }
+    store.log().allow_durable(LogIndex(NEW));
+    while matches!(store.log().flush_step(), Ok(Flushed::Worked)) {}
+    let Err(Ended::Failed(why)) = driver.ticks(u64::MAX / 2) else {
+        panic!("it goes on")
+    };
+    assert!(why.contains("damaged") && why.contains("start"), "{why}");
+}

@@ -1,0 +1,317 @@
+//! Who runs the turns of a member: whoever brings news, unless somebody does already.
+//!
+//! To wake a thread costs more than most turns do. So the thread that has read a peer's messages,
+//! synced the log or taken requests runs the turn itself. The member's own thread is left with the
+//! time, with what takes long, and with what waits for another thread.
+//! Must not know: what a turn does.
+
+use crate::driver::ended::Ended;
+use crate::driver::event::Event;
+use crate::driver::inbox::{Inbox, Refused, Urgency};
+use quorate_base::env::locks::Mutex;
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Turns that a guest runs in a row. When still more has arrived, the member's own thread goes on.
+const GUEST_TURNS_MAX: usize = 4;
+
+/// Who runs a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runner {
+    Owner,
+    /// A thread with other work: it syncs the log, reads a socket or serves clients, and may wait
+    /// for nobody.
+    Guest,
+}
+
+/// What has turns.
+pub trait Turning: Send {
+    /// Takes all that has arrived, and does what follows from it. Returns for how long nothing is
+    /// to be done unless more arrives. Zero: there is more to do, perhaps only for the owner.
+    fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended>;
+
+    /// Lets go of all who wait. Runs on the member's own thread.
+    fn end(&mut self, ended: &Ended);
+}
+
+struct Running {
+    member: Box<dyn Turning>,
+    /// A turn has begun. Seen by the next one, it was never finished: its thread has panicked.
+    in_turn: bool,
+    /// What a guest has found out, for the owner.
+    ended: Option<Ended>,
+}
+
+impl Running {
+    fn turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
+        if let Some(ended) = self.ended.take() {
+            return Err(ended);
+        }
+        if self.in_turn {
+            let why = "a turn of the member was never finished; start the member again";
+            return Err(Ended::Failed(why.to_owned()));
+        }
+        self.in_turn = true;
+        let rest = self.member.run_turn(runner);
+        self.in_turn = false;
+        rest
+    }
+}
+
+/// The way in to a member, and the right to run its turns.
+#[derive(Default)]
+pub struct Turns {
+    pub inbox: Inbox<Event>,
+    /// Whoever has locked it runs the turns. `None`: no member runs, and only its thread looks into
+    /// the inbox.
+    running: Mutex<Option<Running>>,
+}
+
+impl Turns {
+    /// Runs a member on its own thread until it ends.
+    pub fn run(&self, member: Box<dyn Turning>) -> Ended {
+        let _leaving = Leaving(self);
+        let mut running = self.running.lock();
+        *running = Some(Running {
+            member,
+            in_turn: false,
+            ended: None,
+        });
+        loop {
+            let turned = running
+                .as_mut()
+                .expect("only its own thread takes a member away")
+                .turn(Runner::Owner);
+            match turned {
+                Ok(rest) => {
+                    drop(running);
+                    self.inbox.wait(rest);
+                    running = self.running.lock();
+                }
+                Err(ended) => {
+                    let last = running.take();
+                    drop(running);
+                    if let Some(mut last) = last {
+                        last.member.end(&ended);
+                    }
+                    return ended;
+                }
+            }
+        }
+    }
+
+    /// Takes an event from a thread that can run a turn, and has it run what follows.
+    pub fn bring(&self, event: Event, len_max: usize) -> Result<(), Refused> {
+        self.inbox.leave(event, len_max, Urgency::Now)?;
+        self.run_as_guest();
+        Ok(())
+    }
+
+    /// Takes a request. Where [`Turns::run_between_tasks`] runs on this thread, it sees to it; else
+    /// the member's own thread is woken.
+    pub fn request(&self, event: Event, len_max: usize, urgency: Urgency) -> Result<(), Refused> {
+        self.inbox.leave(event, len_max, urgency)?;
+        let is_seen_to = HERE.with_borrow(|here| {
+            let here = here
+                .as_ref()
+                .filter(|(turns, _)| std::ptr::eq(&raw const **turns, self));
+            here.inspect(|(_, requested)| requested.notify_one())
+                .is_some()
+        });
+        if !is_seen_to {
+            self.inbox.wake();
+        }
+        Ok(())
+    }
+
+    /// Runs turns for the requests that tasks of this thread make, as soon as the tasks that are
+    /// ready have run: one turn serves them all. For a runtime with a single thread; never ends.
+    pub async fn run_between_tasks(self: Arc<Self>) {
+        let requested = Arc::new(Notify::new());
+        let here = Here::begin(&self, &requested);
+        loop {
+            requested.notified().await;
+            here.0.run_as_guest();
+        }
+    }
+
+    /// Runs turns while there is news, unless somebody else does.
+    fn run_as_guest(&self) {
+        for _ in 0..GUEST_TURNS_MAX {
+            if !self.inbox.has_news() {
+                return;
+            }
+            let Some(mut running) = self.running.try_lock() else {
+                // Whoever has it looks for news again when it has let go.
+                return;
+            };
+            let is_for_owner = match running.as_mut() {
+                None => true,
+                Some(running) => match running.turn(Runner::Guest) {
+                    Ok(rest) => rest.is_zero(),
+                    Err(ended) => {
+                        running.ended = Some(ended);
+                        true
+                    }
+                },
+            };
+            drop(running);
+            if is_for_owner {
+                return self.inbox.call();
+            }
+        }
+        self.inbox.wake();
+    }
+}
+
+/// Takes the member away however its thread ends: it knows the way in, which would keep both.
+struct Leaving<'t>(&'t Turns);
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        let left = self.0.running.lock().take();
+        drop(left);
+    }
+}
+
+thread_local! {
+    /// Whose turns run between the tasks of this thread, and who is told of a request.
+    static HERE: RefCell<Option<(Arc<Turns>, Arc<Notify>)>> = const { RefCell::new(None) };
+}
+
+/// Takes back what [`HERE`] says, however the task ends.
+struct Here(Arc<Turns>);
+
+impl Here {
+    fn begin(turns: &Arc<Turns>, requested: &Arc<Notify>) -> Self {
+        HERE.set(Some((Arc::clone(turns), Arc::clone(requested))));
+        Self(Arc::clone(turns))
+    }
+}
+
+impl Drop for Here {
+    fn drop(&mut self) {
+        HERE.set(None);
+        // For a request that was made since.
+        self.0.inbox.call();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+    const LONG: Duration = Duration::from_secs(3600);
+
+    /// Tells who runs its turns and with how many events, and does what the test says.
+    struct Member {
+        turns: Arc<Turns>,
+        told: SyncSender<(Runner, usize)>,
+        answer: fn(Runner, usize) -> Result<Duration, Ended>,
+    }
+
+    impl Turning for Member {
+        fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
+            let mut batch = Vec::new();
+            self.turns.inbox.drain(&mut batch);
+            // The test may have seen enough.
+            let _ = self.told.send((runner, batch.len()));
+            (self.answer)(runner, batch.len())
+        }
+
+        fn end(&mut self, _: &Ended) {}
+    }
+
+    type Told = Receiver<(Runner, usize)>;
+
+    /// A member whose own thread has run its first turn, and sleeps or will.
+    fn running(
+        answer: fn(Runner, usize) -> Result<Duration, Ended>,
+    ) -> (Arc<Turns>, Told, std::thread::JoinHandle<Ended>) {
+        let turns = Arc::new(Turns::default());
+        let (told, hears) = sync_channel(16);
+        let member = Member {
+            turns: Arc::clone(&turns),
+            told,
+            answer,
+        };
+        let owner = Arc::clone(&turns);
+        let thread = std::thread::spawn(move || owner.run(Box::new(member)));
+        assert_eq!(hears.recv(), Ok((Runner::Owner, 0)));
+        // It has let go of the member once it can be locked.
+        while turns.running.lock().is_none() {}
+        (turns, hears, thread)
+    }
+
+    fn news() -> Event {
+        Event::Failed("news".to_owned())
+    }
+
+    #[test]
+    fn who_brings_news_runs_the_turn_and_the_owner_sleeps_on() {
+        let (turns, hears, owner) = running(|runner, _| match runner {
+            Runner::Owner => Ok(LONG),
+            Runner::Guest => Err(Ended::Stopped),
+        });
+        turns.bring(news(), 1).unwrap();
+        assert_eq!(hears.recv(), Ok((Runner::Guest, 1)));
+        // What the guest has found out is the owner's to tell.
+        assert!(matches!(owner.join().unwrap(), Ended::Stopped));
+    }
+
+    #[test]
+    fn what_a_guest_may_not_do_the_owner_does_at_once() {
+        let (turns, hears, owner) = running(|runner, events| match (runner, events) {
+            (Runner::Guest, _) => Ok(Duration::ZERO),
+            (Runner::Owner, 0) => Ok(LONG),
+            (Runner::Owner, _) => Err(Ended::Stopped),
+        });
+        turns.bring(news(), 1).unwrap();
+        assert_eq!(hears.recv(), Ok((Runner::Guest, 1)));
+        assert_eq!(hears.recv(), Ok((Runner::Owner, 0)));
+        turns.inbox.push_always(news()).unwrap();
+        assert_eq!(hears.recv(), Ok((Runner::Owner, 1)));
+        assert!(matches!(owner.join().unwrap(), Ended::Stopped));
+    }
+
+    #[test]
+    fn a_member_whose_turn_panicked_has_no_other() {
+        let (turns, _hears, owner) = running(|runner, _| {
+            assert_eq!(runner, Runner::Owner, "the panic that this test wants");
+            Ok(LONG)
+        });
+        let guest = Arc::clone(&turns);
+        let guest = std::thread::spawn(move || guest.bring(news(), 1));
+        guest.join().unwrap_err();
+        turns.inbox.call();
+        let Ended::Failed(why) = owner.join().unwrap() else {
+            panic!("the member goes on");
+        };
+        assert!(why.contains("never finished"), "{why}");
+    }
+
+    #[test]
+    fn one_turn_serves_all_requests_of_the_tasks_that_are_ready() {
+        let (turns, hears, owner) = running(|runner, _| match runner {
+            Runner::Owner => Ok(LONG),
+            Runner::Guest => Err(Ended::Stopped),
+        });
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        runtime.block_on(async {
+            let seen_to = tokio::task::spawn(Arc::clone(&turns).run_between_tasks());
+            tokio::task::yield_now().await;
+            for _ in 0..3 {
+                turns.request(news(), 3, Urgency::Now).unwrap();
+            }
+            tokio::task::yield_now().await;
+            seen_to.abort();
+        });
+        assert_eq!(hears.recv(), Ok((Runner::Guest, 3)));
+        assert!(matches!(owner.join().unwrap(), Ended::Stopped));
+    }
+}

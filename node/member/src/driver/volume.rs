@@ -1,0 +1,123 @@
+//! How full the disk of the data directory is, for whoever takes data in.
+//!
+//! Below a reserve nothing is taken that adds to the history: what is left is for deletions, for
+//! compaction and for what members do among themselves. It ends by itself when there is room again.
+//! Asked for every write, so the disk is looked at now and then only.
+//! Must not know: who asks, what is written.
+
+use quorate_base::env::{Clock, Disk, Space};
+use quorate_storage::space;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// How old an answer may be: a fast disk takes a few megabytes meanwhile.
+const LOOK_EVERY_NS: u64 = 10_000_000;
+
+/// The disk, as it was when it was last looked at.
+pub struct Volume {
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    next_look_ns: AtomicU64,
+    total_bytes: AtomicU64,
+    free_bytes: AtomicU64,
+    was_short: AtomicBool,
+}
+
+impl Volume {
+    pub(crate) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            disk,
+            clock,
+            next_look_ns: AtomicU64::new(0),
+            total_bytes: AtomicU64::new(u64::MAX),
+            free_bytes: AtomicU64::new(u64::MAX),
+            was_short: AtomicBool::new(false),
+        }
+    }
+
+    pub fn space(&self) -> Space {
+        let now_ns = self.clock.monotonic_ns();
+        let due_ns = self.next_look_ns.load(Ordering::Relaxed);
+        // One of those who ask looks, and nobody else until it is back: a disk may hang.
+        if now_ns >= due_ns && self.begin_to_look(due_ns) {
+            self.look();
+            let next_ns = now_ns + LOOK_EVERY_NS;
+            self.next_look_ns.store(next_ns, Ordering::Relaxed);
+        }
+        Space {
+            total_bytes: self.total_bytes.load(Ordering::Relaxed),
+            free_bytes: self.free_bytes.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Whether nothing may be taken in that adds data.
+    pub fn is_short(&self) -> bool {
+        space::is_short(self.space(), 0)
+    }
+
+    /// Free bytes below which that is so.
+    pub fn reserve_bytes(&self) -> u64 {
+        space::reserve_bytes(self.space().total_bytes)
+    }
+
+    fn begin_to_look(&self, due_ns: u64) -> bool {
+        let (set, seen) = (Ordering::Relaxed, Ordering::Relaxed);
+        let looking = self
+            .next_look_ns
+            .compare_exchange(due_ns, u64::MAX, set, seen);
+        looking.is_ok()
+    }
+
+    /// Looks at the disk, and says once when it becomes short of room, and when it has some again.
+    fn look(&self) {
+        // A disk that does not answer this has other ways to say that it fails.
+        let Ok(space) = self.disk.space() else {
+            return;
+        };
+        let Space {
+            total_bytes,
+            free_bytes,
+        } = space;
+        self.total_bytes.store(total_bytes, Ordering::Relaxed);
+        self.free_bytes.store(free_bytes, Ordering::Relaxed);
+        let is_short = space::is_short(space, 0);
+        if self.was_short.swap(is_short, Ordering::Relaxed) == is_short {
+            return;
+        }
+        if is_short {
+            tracing::error!(
+                free_bytes,
+                total_bytes,
+                "the disk of the data directory is nearly full: writes are refused until there is \
+                 room. Enlarge the volume, or delete keys and compact"
+            );
+        } else {
+            tracing::info!(
+                free_bytes,
+                total_bytes,
+                "the disk of the data directory has room again: writes are taken"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auto_compaction::tests::HandClock;
+    use quorate_base::env::sim::SimDisk;
+    use std::time::Duration;
+
+    #[test]
+    fn a_full_disk_is_noticed_soon_and_so_is_room() {
+        let (disk, clock) = (SimDisk::new(0), Arc::new(HandClock::default()));
+        let volume = Volume::new(disk.door(), clock.clone());
+        assert!(!volume.is_short());
+        for is_full in [true, false] {
+            disk.set_full(is_full);
+            assert_ne!(volume.is_short(), is_full, "not for every question");
+            clock.advance(Duration::from_nanos(LOOK_EVERY_NS));
+            assert_eq!(volume.is_short(), is_full);
+        }
+    }
+}

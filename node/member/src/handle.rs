@@ -1,0 +1,213 @@
+//! The member as its callers see it: requests in, results out, from any thread.
+//!
+//! A request is encoded on the caller's thread, travels through the inbox and comes back through
+//! a oneshot. Must not know: which role this member has, disks, sockets.
+
+use crate::core::input::{AdminCall, AdminReply, Input};
+use crate::driver::event::Event;
+use crate::driver::inbox::{INBOX_REQUESTS_MAX, Refused, Urgency};
+use crate::driver::shared::Shared;
+use crate::driver::volume::Volume;
+use crate::ids::added_member_id;
+use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
+use crate::reply::Reply;
+use crate::types::{
+    AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Recover, RequestError,
+};
+use quorate_kv::auth::Credentials;
+use quorate_kv::{self as kv, Caller, Command, RequestId};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::Notify;
+
+/// Access to the member that this node is. Cloning is cheap.
+#[derive(Clone)]
+pub struct Handle {
+    pub(super) shared: Arc<Shared>,
+}
+
+impl Handle {
+    /// Proposes a change of this member's own; see [`Handle::propose_as`].
+    pub async fn propose(&self, op: kv::Op) -> Result<kv::Applied, RequestError> {
+        self.propose_as(&Caller::NODE, None, op).await
+    }
+
+    /// Proposes a change of the state and waits until this member has applied it. Any member
+    /// takes proposals; a follower hands them to its leader.
+    ///
+    /// # Errors
+    /// [`RequestError`]; its `outcome_unknown` tells whether the change may have happened.
+    pub async fn propose_as(
+        &self,
+        caller: &Caller,
+        credentials: Option<Credentials>,
+        op: kv::Op,
+    ) -> Result<kv::Applied, RequestError> {
+        let request = RequestId {
+            member: self.shared.boot_nonce,
+            counter: self.shared.next_request.fetch_add(1, Ordering::Relaxed),
+        };
+        let command = Command {
+            caller: caller.clone(),
+            credentials,
+            ..Command::new(request, op)
+        }
+        .encode();
+        if command.len() > self.shared.request_bytes_max {
+            return Err(RequestError::TooLarge {
+                bytes: command.len(),
+                bytes_max: self.shared.request_bytes_max,
+            });
+        }
+        // Every member must decode what is committed. Only the limits on the number and the depth
+        // of items can reject a command that this version encoded.
+        Command::decode_shared(&command).map_err(|_| RequestError::TooManyOps)?;
+        self.submit(request.counter, command).await
+    }
+
+    /// Proposes an encoded command without checking it.
+    pub(super) async fn submit(
+        &self,
+        counter: u64,
+        command: Arc<[u8]>,
+    ) -> Result<kv::Applied, RequestError> {
+        let (reply, answer) = Reply::channel();
+        let input = Input::Propose {
+            counter,
+            command,
+            reply,
+        };
+        self.request(input, Urgency::Now)?;
+        answer.await.unwrap_or(Err(RequestError::Stopped))
+    }
+
+    /// Waits until this member has applied everything that was committed when the call was made
+    /// (ReadIndex, batched). A read of [`Handle::reader`] afterwards is linearizable.
+    pub async fn read_barrier(&self) -> Result<(), RequestError> {
+        let (reply, answer) = Reply::channel();
+        self.request(Input::Read { reply }, Urgency::Later)?;
+        answer.await.unwrap_or(Err(RequestError::Stopped))
+    }
+
+    /// Asks the leader how many ms remain of a lease, perhaps after renewing it. An answer is a
+    /// [`Handle::read_barrier`] too. `None`: it cannot say, or a renewal must go through the log.
+    pub async fn ask_lease(&self, id: kv::LeaseId, renews: bool) -> Option<u64> {
+        let ((reply, answer), question) = (Reply::channel(), LeaseQuestion { id: id.0, renews });
+        self.request(Input::Lease { question, reply }, Urgency::Later)
+            .ok()?;
+        answer.await.ok()?
+    }
+
+    /// Notified after each turn that has applied something. For one listener.
+    pub fn applied(&self) -> &Notify {
+        &self.shared.applied
+    }
+
+    /// Says whether clients watch here: the leader then tells of every commit at once.
+    pub fn set_watched(&self, is_watched: bool) {
+        self.shared.is_watched.store(is_watched, Ordering::Relaxed);
+    }
+
+    /// Runs the member's turns for requests that tasks of this thread make, once the tasks that are
+    /// ready have run: one turn serves them all, and no other thread is woken. For a runtime with a
+    /// single thread; never ends. Requests of other threads are seen to by the member's own.
+    pub async fn run_turns(&self) {
+        Arc::clone(&self.shared.turns).run_between_tasks().await;
+    }
+
+    /// The state machine for reading; `None` until this node is a member with a whole state.
+    pub fn reader(&self) -> Option<Arc<kv::Reader>> {
+        self.shared.reader.load_full()
+    }
+
+    pub fn volume(&self) -> &Volume {
+        &self.shared.volume
+    }
+
+    /// Where the replica stands; replaced after every turn of its loop that changed something.
+    pub fn status(&self) -> Arc<MemberStatus> {
+        self.shared.status.load_full()
+    }
+
+    /// Makes this node the only member of a new cluster. Repeating the same call succeeds.
+    pub async fn bootstrap(&self, bootstrap: Bootstrap) -> Result<(), AdminError> {
+        self.admin(|reply| AdminCall::Bootstrap { bootstrap, reply })
+            .await
+    }
+
+    /// Makes this node a member that was added. Repeating the same call succeeds.
+    ///
+    /// # Errors
+    /// [`AdminError::AlreadyJoined`] when the directory belongs to another member or cluster.
+    pub async fn join(&self, join: Join) -> Result<(), AdminError> {
+        self.admin(|reply| AdminCall::Join { join, reply }).await
+    }
+
+    /// Makes this node, whose directory is of an earlier epoch than it was started with, the only
+    /// member of its cluster in that epoch. What its log holds is kept; what only others held is
+    /// lost. Durable on return. Repeating the same call succeeds.
+    pub async fn recover(&self, recover: Recover) -> Result<(), AdminError> {
+        self.admin(|reply| AdminCall::Recover { recover, reply })
+            .await
+    }
+
+    /// Changes the membership on behalf of `caller`, and returns it as it is then. A voter that is
+    /// to be removed is demoted first.
+    ///
+    /// # Errors
+    /// [`AdminError`], one variant per refusal of the etcd table and of compare-and-set.
+    pub async fn change_members(
+        &self,
+        caller: &Caller,
+        change: MemberChange,
+    ) -> Result<MembershipView, AdminError> {
+        let caller = caller.clone();
+        let request = MemberRequest { caller, change };
+        self.admin(|reply| AdminCall::Change { request, reply })
+            .await
+    }
+
+    /// The ID of a member that is added now, as etcd makes it of URLs and time.
+    pub fn new_member_id(&self, peer_urls: &[String]) -> u64 {
+        added_member_id(peer_urls, self.shared.clock.unix_ms())
+    }
+
+    /// Hands leadership to `to`, or to the best voter; returns who leads then.
+    pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, AdminError> {
+        self.admin(|reply| AdminCall::TransferLeader { to, reply })
+            .await
+    }
+
+    /// Whether a member may stop without costing the quorum.
+    pub async fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
+        self.admin(|reply| AdminCall::CanStop { id, reply }).await
+    }
+
+    /// The membership; a linearizable one includes every change that was answered before the call.
+    pub async fn membership(&self, linearizable: bool) -> Result<MembershipView, AdminError> {
+        if linearizable {
+            self.read_barrier().await?;
+        }
+        self.admin(|reply| AdminCall::Membership { reply }).await
+    }
+
+    async fn admin<T>(
+        &self,
+        call: impl FnOnce(AdminReply<T>) -> AdminCall,
+    ) -> Result<T, AdminError> {
+        let (reply, answer) = Reply::channel();
+        self.request(Input::Admin(call(reply)), Urgency::Now)?;
+        answer
+            .await
+            .unwrap_or(Err(AdminError::Request(RequestError::Stopped)))
+    }
+
+    fn request(&self, input: Input, urgency: Urgency) -> Result<(), RequestError> {
+        let (turns, event) = (&self.shared.turns, Event::Input(input));
+        let taken = turns.request(event, INBOX_REQUESTS_MAX, urgency);
+        taken.map_err(|refused| match refused {
+            Refused::Full => RequestError::TooManyRequests,
+            Refused::Closed => RequestError::Stopped,
+        })
+    }
+}

@@ -1,0 +1,333 @@
+//! The data directory of a member at its start: what is whole is opened, and what is lost is made
+//! good or refused.
+//!
+//! It is decided here whether anybody could make up for a loss. With other voters the member
+//! repairs itself from the leader; the only voter halts, and nothing is changed.
+//! Must not know: which bytes are damaged, how entries travel.
+
+use crate::driver::history::{DAMAGED_HISTORY_DIR, HISTORY_DIR, forget_damaged, set_history_aside};
+use crate::driver::receiving::decode_meta;
+use crate::life::epoch;
+use crate::life::error::LifeError;
+use crate::life::genesis::WAL_DIR;
+use quorate_base::env::Disk;
+use quorate_kv as kv;
+use quorate_raft::{
+    Entry, EntryId, LogIndex, MemberId, Payload, Repair, Restored, SnapshotMeta, mark,
+};
+use quorate_storage::revision_log::{Installed, Opened, Options};
+use quorate_storage::{Examined, Identity, Recovered, Verdict, Wal, WalOptions};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Without it there is no history.
+const HISTORY_MANIFEST: &str = "history/MANIFEST";
+
+/// Voters, and the index of the entry that made them so.
+type Voters = (LogIndex, BTreeSet<MemberId>);
+
+pub struct Directory {
+    pub disk: Arc<dyn Disk>,
+    pub identity: Identity,
+    /// Whether it has ever seen a peer, or been told of one.
+    pub peers_seen: bool,
+}
+
+impl Directory {
+    /// How the log of this start is kept, with default sizes.
+    pub fn log_options(&self) -> WalOptions {
+        let Identity {
+            directory_id,
+            incarnation,
+            ..
+        } = self.identity;
+        WalOptions {
+            was_member: true,
+            ..WalOptions::new(directory_id, incarnation)
+        }
+    }
+
+    /// How the state machine's history is kept in this start, with default sizes.
+    pub fn history_options(&self) -> Options {
+        let mut first = [0; 8];
+        first.copy_from_slice(&self.identity.directory_id[..8]);
+        // Mixed into every segment: unlike for any other member and start.
+        let identity = u64::from_le_bytes(first) ^ self.identity.incarnation.rotate_left(48);
+        Options {
+            identity,
+            ..Options::default()
+        }
+    }
+
+    /// Opens the log, unless it is damaged and nobody could repair it: that is decided before
+    /// anything is changed.
+    pub fn open_log(&self, options: WalOptions) -> Result<(Wal, Recovered), LifeError> {
+        let examined = Wal::examine(Arc::clone(&self.disk), WAL_DIR, options)?;
+        if examined.recovered().verdict == Verdict::Corrupt {
+            self.check_repairable(&examined)?;
+        }
+        Ok(examined.recover()?)
+    }
+
+    /// Opens the state machine through `disk`, ends an installation that was interrupted between it
+    /// and the log, begins an epoch where that is asked for, and says what the core starts with.
+    pub fn open_state(
+        &self,
+        disk: &Arc<dyn Disk>,
+        options: Options,
+        wal: &mut Wal,
+        mut recovered: Recovered,
+    ) -> Result<(kv::Store, Restored), LifeError> {
+        let (store, opened, state_is_lost) = self.open_history(disk, options, &recovered)?;
+        if let Some(installed) = &opened.installed {
+            follow_snapshot(wal, &mut recovered, installed)?;
+        }
+        if self.identity.recovering {
+            epoch::begin_epoch(&self.identity, wal, &mut recovered)?;
+        }
+        let restored = restored(recovered, store.applied(), state_is_lost);
+        Ok((store, restored))
+    }
+
+    /// A log that is damaged where it had been synced can only be repaired with others: the only
+    /// voter halts before anything is changed (N6).
+    fn check_repairable(&self, examined: &Examined) -> Result<(), LifeError> {
+        let damage = examined.damage().join("; ");
+        if !self.has_other_voters(examined.recovered()) {
+            return Err(LifeError::SingleVoterDamaged { damage });
+        }
+        tracing::error!(
+            damage,
+            "the log of this member is damaged; it neither votes nor acknowledges until the leader \
+             has sent again what is missing"
+        );
+        Ok(())
+    }
+
+    /// Who begins an epoch has lost all others, whatever its log says of them.
+    fn has_other_voters(&self, recovered: &Recovered) -> bool {
+        let others = || match newest_voters(&*self.disk, recovered) {
+            Some(voters) => voters.iter().any(|voter| *voter != self.identity.member_id),
+            None => self.peers_seen,
+        };
+        !self.identity.recovering && others()
+    }
+
+    /// Opens the state machine. One that is damaged, or that ends before the log begins, is set
+    /// aside: the log gives all of it back when it reaches back to the beginning, else the leader
+    /// does. Returns whether a snapshot of the leader is needed.
+    fn open_history(
+        &self,
+        disk: &Arc<dyn Disk>,
+        options: Options,
+        recovered: &Recovered,
+    ) -> Result<(kv::Store, Opened, bool), LifeError> {
+        let base = recovered.base.as_ref();
+        let base = base.map_or(LogIndex(0), |base| base.last.index);
+        let open = || kv::Store::open(Arc::clone(disk), HISTORY_DIR, options);
+        let manifest_is_there = disk.exists(HISTORY_MANIFEST).unwrap_or(false);
+        let damage = if base > LogIndex(0) && !manifest_is_there {
+            format!("there is no {}", disk.display(HISTORY_MANIFEST))
+        } else {
+            let opened = match open() {
+                // One read may fail that succeeds a moment later; giving the history up costs all
+                // of it.
+                Err(kv::Fatal::Log(error)) if error.is_damage() => open(),
+                opened => opened,
+            };
+            match opened {
+                Ok((store, _)) if is_foreign(&self.identity, &store) => {
+                    format!("{} is that of another cluster", disk.display(HISTORY_DIR))
+                }
+                Ok((store, opened)) if store.applied().index >= base => {
+                    forget_damaged(&**disk);
+                    return Ok((store, opened, false));
+                }
+                Ok((store, _)) => format!(
+                    "{} ends at entry {}, and the log begins behind {base}",
+                    disk.display(HISTORY_DIR),
+                    store.applied().index
+                ),
+                Err(kv::Fatal::Log(error)) if error.is_damage() => error.to_string(),
+                Err(other) => return Err(other.into()),
+            }
+        };
+        let lost = base > LogIndex(0);
+        if lost && !self.has_other_voters(recovered) {
+            return Err(LifeError::SingleVoterWithoutState { damage });
+        }
+        mark!("history: rebuilt from the log", !lost);
+        let from = if lost { "a snapshot" } else { "the log" };
+        tracing::error!(
+            damage,
+            aside = disk.display(DAMAGED_HISTORY_DIR),
+            "the history of this member is damaged; it is set aside and rebuilt from {from}"
+        );
+        set_history_aside(&**disk)?;
+        let (store, opened) = open()?;
+        Ok((store, opened, lost))
+    }
+}
+
+fn is_foreign(identity: &Identity, store: &kv::Store) -> bool {
+    let theirs = store.reader().members().cluster.uuid;
+    theirs != [0; 16] && theirs != identity.cluster_uuid
+}
+
+/// The voters by the newest membership that log and history tell. After an installation that was
+/// interrupted the history is ahead.
+pub fn newest_voters(disk: &dyn Disk, recovered: &Recovered) -> Option<BTreeSet<MemberId>> {
+    let in_log = voters_in_log(recovered);
+    let in_history = kv::Store::peek_members(disk, HISTORY_DIR)
+        .ok()
+        .flatten()
+        .map(|(index, members)| (index, voters_of(&members)));
+    let newest = in_log.into_iter().chain(in_history);
+    let newest = newest.max_by_key(|(index, _)| *index);
+    newest.map(|(_, voters)| voters)
+}
+
+/// The newest membership that the log still tells, also from behind the damage.
+fn voters_in_log(recovered: &Recovered) -> Option<Voters> {
+    let of_entry = |entry: &Entry| match &entry.payload {
+        Payload::Membership { membership, .. } => {
+            Some((entry.id.index, membership.all_voters().collect()))
+        }
+        Payload::Empty | Payload::Command(_) => None,
+    };
+    let salvaged = recovered.salvaged.iter().rev();
+    let entries = salvaged.chain(recovered.entries.iter().rev());
+    let base = || {
+        let base = recovered.base.as_ref()?;
+        let voters = base.membership.all_voters().collect();
+        Some((base.membership_index, voters))
+    };
+    entries.filter_map(of_entry).next().or_else(base)
+}
+
+fn voters_of(members: &kv::Members) -> BTreeSet<MemberId> {
+    let voters = members.members.values().filter(|member| !member.learner);
+    voters.map(|member| MemberId(member.id)).collect()
+}
+
+/// Ends an installation that a crash has interrupted between the state and the log: the log begins
+/// behind the snapshot, unless it holds the snapshot's last entry (D3).
+pub fn follow_snapshot(
+    wal: &mut Wal,
+    recovered: &mut Recovered,
+    installed: &Installed,
+) -> Result<(), LifeError> {
+    let meta = decode_meta(&installed.meta).ok_or_else(|| {
+        LifeError::Failed("the installed snapshot has no readable position".to_owned())
+    })?;
+    let base = recovered
+        .base
+        .as_ref()
+        .map_or(LogIndex(0), |base| base.last.index);
+    let held = recovered.entries.iter().any(|entry| entry.id == meta.last);
+    if meta.last.index <= base || held {
+        return Ok(());
+    }
+    mark!("snapshot: an installation was interrupted");
+    wal.save_base(&meta)?;
+    recovered.entries.clear();
+    recovered.base = Some(meta);
+    Ok(())
+}
+
+/// What the core starts with: the log, and a state machine that has `applied` as its last entry.
+pub fn restored(recovered: Recovered, applied: EntryId, state_is_lost: bool) -> Restored {
+    let Recovered {
+        hard_state,
+        base,
+        entries,
+        commit,
+        verdict,
+        ..
+    } = recovered;
+    let snapshot: SnapshotMeta = base.unwrap_or_default();
+    let base = snapshot.last;
+    // The first entry of a cluster is committed by construction.
+    let mut commit = if entries.is_empty() {
+        commit.index
+    } else {
+        commit.index.max(LogIndex(1))
+    };
+    let mut applied_index = applied.index;
+    let repair = if state_is_lost {
+        applied_index = base.index;
+        Some(Repair::State)
+    } else if verdict == Verdict::Corrupt {
+        // What stands ahead of the damage may be older than what the state machine has applied, and
+        // was replaced by what is lost. It is right as far as it is known to be committed: by the
+        // log itself, or by the state machine when the log has its very last entry.
+        let confirmed = applied == base || entries.iter().any(|entry| entry.id == applied);
+        if confirmed {
+            mark!("repair: the state confirms the log");
+            commit = commit.max(applied.index);
+        }
+        commit = commit.max(base.index);
+        applied_index = applied.index.min(commit);
+        Some(Repair::Log)
+    } else {
+        None
+    };
+    Restored {
+        hard_state,
+        snapshot,
+        entries,
+        commit,
+        applied: applied_index,
+        repair,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_raft::{HardState, Term};
+
+    fn id(term: u64, index: u64) -> EntryId {
+        EntryId {
+            term: Term(term),
+            index: LogIndex(index),
+        }
+    }
+
+    fn damaged(whole: &[EntryId], commit: u64) -> Recovered {
+        let entry = |id: &EntryId| Entry {
+            id: *id,
+            payload: Payload::Empty,
+        };
+        Recovered {
+            hard_state: HardState::default(),
+            base: None,
+            entries: whole.iter().map(entry).collect(),
+            commit: id(1, commit),
+            verdict: Verdict::Corrupt,
+            damaged: Vec::new(),
+            salvaged: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn f10_what_a_damaged_log_has_left_is_committed_only_as_far_as_something_says_so() {
+        let whole = [id(1, 1), id(1, 2), id(1, 3)];
+        // (commit index in the log, last entry applied) -> (committed, applied) for the core
+        let cases = [
+            ((2, id(1, 2)), (2, 2)),
+            ((1, id(1, 3)), (3, 3)),
+            // Applied, but not by the log that is left: entry 3 may have been replaced.
+            ((1, id(2, 3)), (1, 1)),
+            ((2, id(2, 9)), (2, 2)),
+            // The state machine's own end was lost in a crash: it is applied again.
+            ((3, id(1, 1)), (3, 1)),
+        ];
+        for ((commit, applied), expected) in cases {
+            let restored = restored(damaged(&whole, commit), applied, false);
+            let found = (restored.commit.0, restored.applied.0);
+            assert_eq!(found, expected, "{commit} {applied}");
+            assert_eq!(restored.repair, Some(Repair::Log));
+        }
+    }
+}

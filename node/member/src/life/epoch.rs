@@ -1,0 +1,122 @@
+//! Epochs: which life of the cluster a directory belongs to, and how one begins the next alone.
+//!
+//! All that its log holds stays, committed or not: the log gets one more entry, a membership of
+//! this member alone, which is in force as soon as it stands there.
+//! Must not know: who decides that a quorum is lost.
+
+use quorate_raft::{
+    Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, PersistId, Term,
+};
+use quorate_storage::{self as storage, Identity, Recovered, Wal};
+use std::sync::Arc;
+
+/// Whether data of this identity stays out of the epoch that a node is told to take part in.
+pub fn is_fenced(identity: &Identity, told: u64) -> bool {
+    identity.epoch < told
+}
+
+/// Puts the membership that begins the epoch at the end of the log, unless it stands there; durable
+/// on return. The identity says until then that this is to be done, so a start that was interrupted
+/// does it again.
+///
+/// Only for a log whose beginning is final: one that has yet to restart behind an installed
+/// snapshot would forget it again.
+pub fn begin_epoch(
+    identity: &Identity,
+    wal: &mut Wal,
+    recovered: &mut Recovered,
+) -> Result<(), storage::Error> {
+    let alone = Membership::of_voters([identity.member_id]);
+    if in_force(recovered) != Some(&alone) {
+        let persist = epoch_entry(recovered, alone);
+        wal.append(std::slice::from_ref(&persist))?;
+        wal.sync()?;
+        recovered.hard_state = persist.hard_state.unwrap_or_default();
+        recovered.entries.extend(persist.entries);
+    }
+    tracing::warn!(
+        member = %identity.member_id,
+        epoch = identity.epoch,
+        "this member begins a new epoch alone; what only others held is lost"
+    );
+    Ok(())
+}
+
+/// The newest membership in the log, committed or not.
+fn in_force(recovered: &Recovered) -> Option<&Membership> {
+    let of_entry = |entry: &'_ Entry| matches!(entry.payload, Payload::Membership { .. });
+    let newest = recovered.entries.iter().rev().find(|entry| of_entry(entry));
+    match newest.map(|entry| &entry.payload) {
+        Some(Payload::Membership { membership, .. }) => Some(&**membership),
+        _ => recovered.base.as_ref().map(|base| &base.membership),
+    }
+}
+
+/// The entry behind all others that makes `membership` the one in force, in a term of its own.
+fn epoch_entry(recovered: &Recovered, membership: Membership) -> Persist {
+    let base = recovered.base.as_ref().map(|base| base.last);
+    let last = recovered.entries.last().map(|entry| entry.id).or(base);
+    let last = last.unwrap_or_default();
+    let term = Term(recovered.hard_state.term.max(last.term).0 + 1);
+    let index = LogIndex(last.index.0 + 1);
+    let payload = Payload::Membership {
+        membership: Arc::new(membership),
+        context: Arc::from([]),
+    };
+    let id = EntryId { term, index };
+    Persist {
+        id: PersistId(0),
+        hard_state: Some(HardState { term, vote: None }),
+        entries: vec![Entry { id, payload }],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_raft::MemberId;
+    use quorate_storage::Verdict;
+
+    fn recovered(entries: Vec<Entry>, term: u64) -> Recovered {
+        Recovered {
+            hard_state: HardState {
+                term: Term(term),
+                vote: None,
+            },
+            base: None,
+            entries,
+            commit: EntryId::default(),
+            verdict: Verdict::CleanEnd,
+            damaged: Vec::new(),
+            salvaged: Vec::new(),
+        }
+    }
+
+    fn entry(term: u64, index: u64, voters: &[u64]) -> Entry {
+        let id = EntryId {
+            term: Term(term),
+            index: LogIndex(index),
+        };
+        let voters = voters.iter().copied().map(MemberId);
+        let payload = Payload::Membership {
+            membership: Arc::new(Membership::of_voters(voters)),
+            context: Arc::from([]),
+        };
+        Entry { id, payload }
+    }
+
+    #[test]
+    fn the_epoch_begins_behind_every_entry_and_in_a_term_nobody_has_voted_in() {
+        let found = recovered(vec![entry(3, 1, &[1, 2, 3]), entry(4, 2, &[1, 2])], 9);
+        assert_eq!(
+            in_force(&found),
+            Some(&Membership::of_voters([MemberId(1), MemberId(2)])),
+            "the newest counts, committed or not"
+        );
+        let alone = Membership::of_voters([MemberId(1)]);
+        let persist = epoch_entry(&found, alone.clone());
+        assert_eq!(persist.entries, [entry(10, 3, &[1])]);
+        let begun = recovered(persist.entries, 10);
+        assert_eq!(in_force(&begun), Some(&alone), "and it is not put twice");
+    }
+}

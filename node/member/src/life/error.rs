@@ -1,0 +1,56 @@
+//! Why a node does not run (any more).
+//!
+//! Must not know: what is done about it.
+
+use crate::driver::addresses::SwappedDirectory;
+use crate::life::genesis::GenesisError;
+use quorate_kv as kv;
+use quorate_raft::StartError;
+use quorate_storage as storage;
+use std::io;
+
+#[derive(Debug, thiserror::Error)]
+pub enum LifeError {
+    /// The data directory refused or failed; nothing was changed when it is a refusal.
+    #[error(transparent)]
+    Storage(#[from] storage::Error),
+    #[error(transparent)]
+    Genesis(#[from] GenesisError),
+    #[error("cannot open the state machine: {0}")]
+    State(#[from] kv::Fatal),
+    #[error(
+        "the log and the state of this member contradict each other: {0}. The member must not take part; remove it from the cluster and add a new one with an empty directory"
+    )]
+    Contradiction(StartError),
+    /// A single voter with a damaged log has nobody to repair it from.
+    #[error(
+        "the log of the only voter is damaged ({damage}), and there is no other member to repair it from. The log was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
+    )]
+    SingleVoterDamaged { damage: String },
+    /// A single voter whose state machine is damaged, with a log that no longer has all of it.
+    #[error(
+        "the history of the only voter is damaged ({damage}), there is no other member to fetch it from, and the log no longer reaches back to its beginning. The history was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
+    )]
+    SingleVoterWithoutState { damage: String },
+    #[error(transparent)]
+    Swapped(#[from] SwappedDirectory),
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl LifeError {
+    /// Whether the data directory is refused (exit code 4).
+    pub fn is_refusal(&self) -> bool {
+        match self {
+            Self::Storage(error) => error.is_refusal(),
+            Self::Genesis(GenesisError::Storage(error)) => error.is_refusal(),
+            Self::Swapped(_)
+            | Self::SingleVoterDamaged { .. }
+            | Self::SingleVoterWithoutState { .. }
+            | Self::Contradiction(_) => true,
+            Self::Genesis(_) | Self::State(_) | Self::Thread(_) | Self::Failed(_) => false,
+        }
+    }
+}

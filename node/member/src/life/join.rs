@@ -1,0 +1,196 @@
+//! How a node becomes a member that has been added to a running cluster: by `Join`, in an empty
+//! directory or in that of a removed member or of one whose epoch has ended, or by its flags.
+//!
+//! Must not know: who asked, HTTP, gRPC.
+
+use crate::driver::event::Event;
+use crate::driver::history::HISTORY_DIR;
+use crate::life::epoch::is_fenced;
+use crate::life::error::LifeError;
+use crate::life::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
+use crate::life::{Idle, Lifecycle, refuse};
+use crate::transport;
+use crate::transport::Dialer;
+use crate::types::{AdminError, Join, RequestError};
+use quorate_kv as kv;
+use quorate_raft::MemberId;
+use quorate_storage as storage;
+use std::time::Duration;
+
+/// Wait between two attempts to find a running cluster.
+const FIND_CLUSTER_WAIT: Duration = Duration::from_millis(500);
+
+impl Lifecycle {
+    /// `Join`: the seeds are asked who they are, so that a wrong address is an error now and not a
+    /// silence later. One that agrees is enough; none that answers is no reason to refuse, since
+    /// the leader dials us.
+    pub fn join(&mut self, join: &Join, is_log_closed: bool) -> Result<(), AdminError> {
+        let (cluster_uuid, member_id) = (join.cluster_uuid, join.member_id);
+        self.check_displaced(join)?;
+        if !is_log_closed {
+            let text = "the log of the removed member still waits for its disk; try again when the \
+                        disk responds and has room, or restart this node";
+            return Err(AdminError::Invalid(text.to_owned()));
+        }
+        let mut cluster = kv::ClusterInfo {
+            uuid: cluster_uuid,
+            id: 0,
+        };
+        let mut epoch = self.config.epoch.max(FIRST_EPOCH);
+        let fenced = self.fenced_member();
+        for seed in &join.seeds {
+            let Ok((found, theirs)) = ask(std::slice::from_ref(seed), &self.dialer) else {
+                continue;
+            };
+            if theirs < self.config.epoch {
+                return Err(AdminError::Invalid(format!(
+                    "seed {seed:?} is of epoch {theirs}, which has ended: this node is told to take \
+                     part in epoch {}; ask a member of that one",
+                    self.config.epoch
+                )));
+            }
+            if found.cluster.uuid != cluster_uuid {
+                return Err(AdminError::Invalid(format!(
+                    "seed {seed:?} belongs to another cluster; ask the members of the right one"
+                )));
+            }
+            if found.removed.contains(&member_id) {
+                return Err(AdminError::MemberIdRemoved);
+            }
+            let known = found.members.get(&member_id);
+            if known.is_some_and(kv::Member::has_started) {
+                return Err(AdminError::Invalid(format!(
+                    "member {member_id:x} has run before, with a data directory that is not this \
+                     one: remove it, add a new member, and join under the new ID"
+                )));
+            }
+            if fenced.is_some_and(|old| found.removed.contains(&old)) {
+                self.dir
+                    .mark_removed()
+                    .map_err(|error| AdminError::Invalid(error.to_string()))?;
+            }
+            (cluster, epoch) = (found.cluster, theirs);
+            break;
+        }
+        if let Some(old) = self.dir.identity() {
+            let invalid = |error: storage::Error| AdminError::Invalid(error.to_string());
+            let parts = [WAL_DIR, HISTORY_DIR];
+            let aside = self.dir.displace(old.member_id, &parts).map_err(invalid)?;
+            tracing::warn!(member = %old.member_id, aside, "a removed member's data is moved aside");
+        }
+        self.become_member(&NewMember {
+            cluster,
+            member_id,
+            epoch,
+            first_entry: None,
+            seeds: join.seeds.clone(),
+        })
+    }
+
+    /// etcd's `--initial-cluster-state existing`: asks the listed members for the membership and
+    /// takes the identity that was added with our peer URLs.
+    pub(super) fn find_cluster(&mut self, urls: &[String]) -> Result<Idle, LifeError> {
+        let mut ours = self.config.advertise_peer_urls.clone();
+        ours.sort();
+        let others: Vec<&String> = urls.iter().filter(|url| !ours.contains(url)).collect();
+        let mut complained = false;
+        let mut batch = Vec::new();
+        loop {
+            for url in &others {
+                let asked = ask(std::slice::from_ref(url), &self.dialer);
+                // Whoever is of an epoch that has ended knows nothing of the members of today.
+                let Some((found, epoch)) =
+                    asked.ok().filter(|(_, epoch)| *epoch >= self.config.epoch)
+                else {
+                    continue;
+                };
+                let us = found.members.values().find(|member| {
+                    let mut theirs = member.peer_urls.clone();
+                    theirs.sort();
+                    theirs == ours
+                });
+                // This directory is another one, and does not know what that member has promised.
+                if let Some(us) = us.filter(|us| us.has_started()) {
+                    if !std::mem::replace(&mut complained, true) {
+                        tracing::error!(
+                            member = %MemberId(us.id),
+                            ?ours,
+                            "the member with these peer URLs has run before, with a data directory \
+                             that is gone; remove it and add a new member: this empty directory \
+                             never takes its place"
+                        );
+                    }
+                    continue;
+                }
+                if let Some(us) = us {
+                    let new = NewMember {
+                        cluster: found.cluster,
+                        member_id: us.id,
+                        epoch,
+                        first_entry: None,
+                        seeds: others.iter().copied().cloned().collect(),
+                    };
+                    self.create_member(&new)?;
+                    return Ok(Idle::Initialized);
+                }
+            }
+            if !complained {
+                complained = true;
+                tracing::warn!(
+                    asked = ?others,
+                    ?ours,
+                    "no running member knows these peer URLs yet; add this member first"
+                );
+            }
+            self.shared
+                .turns
+                .inbox
+                .wait_and_drain(&mut batch, FIND_CLUSTER_WAIT);
+            for event in batch.drain(..) {
+                match event {
+                    Event::Stop { done } => {
+                        done.send(());
+                        return Ok(Idle::Stopped);
+                    }
+                    Event::Failed(reason) => return Err(LifeError::Failed(reason)),
+                    other => refuse(other, &RequestError::Unjoined),
+                }
+            }
+        }
+    }
+
+    /// The member of an ended epoch whose directory this is.
+    fn fenced_member(&self) -> Option<u64> {
+        let identity = self.dir.identity()?;
+        is_fenced(&identity, self.config.epoch).then_some(identity.member_id.0)
+    }
+
+    /// A directory that is not empty may be displaced only when it is that of the removed member
+    /// the caller names, of the same cluster.
+    fn check_displaced(&self, join: &Join) -> Result<(), AdminError> {
+        let Some(old) = self.dir.identity() else {
+            return Ok(());
+        };
+        if !old.removed && self.fenced_member().is_none() {
+            return Err(AdminError::Request(RequestError::Stale));
+        }
+        let named = join.displaces == Some(old.member_id.0);
+        if !named || old.cluster_uuid != join.cluster_uuid {
+            return Err(AdminError::AlreadyJoined {
+                member_id: old.member_id.0,
+                cluster: uuid::Uuid::from_bytes(old.cluster_uuid).to_string(),
+            });
+        }
+        if join.member_id == old.member_id.0 {
+            return Err(AdminError::MemberIdRemoved);
+        }
+        Ok(())
+    }
+}
+
+fn ask(urls: &[String], dialer: &Dialer) -> Result<(kv::Members, u64), transport::ConnectError> {
+    let (bytes, epoch) = transport::query_membership(dialer, urls)?;
+    kv::Members::decode(&bytes)
+        .map(|members| (members, epoch))
+        .map_err(|error| transport::ConnectError::Protocol(error.to_string()))
+}

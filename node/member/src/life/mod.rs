@@ -1,0 +1,346 @@
+//! The life of a node: unjoined, joined, removed, stopped; and the thread that lives it.
+//!
+//! One thread owns the member through all phases. A node never decides by itself to form a
+//! cluster: an empty directory waits for `Bootstrap` or `Join`, or follows a static list that
+//! somebody has written into its flags. A removed member stays removed.
+//! Must not know: HTTP, gRPC.
+
+pub mod directory;
+mod epoch;
+pub mod error;
+pub mod genesis;
+mod join;
+mod recover;
+pub mod restore;
+pub mod running;
+mod start;
+
+use crate::config::{InitialState, NodeConfig, Start};
+use crate::core::input::{AdminCall, AdminReply, Input};
+use crate::driver::Ended;
+use crate::driver::disk::LogInUse;
+use crate::driver::event::Event;
+use crate::driver::history::set_history_aside;
+use crate::driver::shared::Shared;
+use crate::life::epoch::is_fenced;
+use crate::life::error::LifeError;
+use crate::life::genesis::{GenesisError, NewMember};
+use crate::metrics::Metrics;
+use crate::peer::url::authority;
+use crate::transport::{Dialer, Transport};
+use crate::types::{AdminError, MemberStatus, MembershipView, Phase, RequestError, Role};
+use quorate_base::env::Environment;
+use quorate_base::env::locks::Mutex;
+use quorate_raft::mark;
+use quorate_storage::{DataDir, Identity, PeersSeen, Recovered, Wal};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a node without a cluster sleeps before it looks at its inbox again.
+const IDLE_WAIT: Duration = Duration::from_secs(1);
+
+pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
+    let identity = dir.identity();
+    MemberStatus {
+        phase: match identity {
+            None => Phase::Unjoined,
+            Some(identity) if identity.removed => Phase::Removed,
+            Some(identity) if identity.stale => Phase::Stale,
+            Some(identity) if is_fenced(&identity, epoch_told) => Phase::Fenced,
+            Some(_) => Phase::Joined,
+        },
+        cluster_id: identity.map_or(0, |identity| identity.cluster_id),
+        cluster_uuid: identity.map(|identity| identity.cluster_uuid),
+        member_id: identity.map_or(0, |identity| identity.member_id.0),
+        directory_id: dir.directory_id(),
+        incarnation: dir.incarnation(),
+        epoch: identity.map_or(0, |identity| identity.epoch),
+        term: 0,
+        leader: 0,
+        role: Role::Follower,
+        is_standby: false,
+        commit: 0,
+        applied: 0,
+        durable: 0,
+        last: 0,
+        last_term: 0,
+        membership_index: 0,
+        membership_settled: false,
+        members: Arc::from([]),
+        peers: Vec::new(),
+    }
+}
+
+/// What the owning thread holds through all phases.
+pub struct Lifecycle {
+    pub config: NodeConfig,
+    pub env: Environment,
+    pub dir: DataDir,
+    pub transport: Arc<Transport>,
+    pub dialer: Dialer,
+    pub shared: Arc<Shared>,
+    pub metrics: Arc<Metrics>,
+    /// The lives of peers that the directory has seen, and whom it was told to ask.
+    pub seen: Arc<Mutex<PeersSeen>>,
+    /// The log of a member that this start has made.
+    pub opened: Option<(Wal, Recovered)>,
+    /// By the member that ran last.
+    pub log_in_use: LogInUse,
+}
+
+/// What ended a phase without a cluster.
+pub enum Idle {
+    Stopped,
+    /// The directory belongs to a member now.
+    Initialized,
+}
+
+impl Lifecycle {
+    pub fn run(&mut self) -> Result<(), LifeError> {
+        if self.config.force_new_cluster {
+            self.force_new_cluster()?;
+        }
+        loop {
+            let status = idle_status(&self.dir, self.config.epoch);
+            self.shared.status.store(Arc::new(status));
+            let idle = match self.dir.identity() {
+                None => match self.config.start.clone() {
+                    Start::Managed => self.wait(&RequestError::Unjoined)?,
+                    Start::Static {
+                        initial_cluster,
+                        state,
+                        token,
+                    } => match state {
+                        // The flags have been obeyed once, and a `Join` was interrupted since.
+                        InitialState::New if self.dir.has_displaced()? => {
+                            self.wait(&RequestError::Unjoined)?
+                        }
+                        InitialState::New => {
+                            let (name, urls) =
+                                (&self.config.name, &self.config.advertise_peer_urls);
+                            let new =
+                                genesis::from_static_list(name, urls, &initial_cluster, &token)?;
+                            self.create_member(&new)?;
+                            Idle::Initialized
+                        }
+                        InitialState::Existing => {
+                            let urls = initial_cluster.into_iter().map(|member| member.peer_url);
+                            self.find_cluster(&urls.collect::<Vec<_>>())?
+                        }
+                    },
+                },
+                Some(identity) if identity.removed => self.wait(&RequestError::Removed)?,
+                Some(identity) if identity.stale => self.stay_out(identity)?,
+                Some(identity) if is_fenced(&identity, self.config.epoch) => {
+                    self.stay_fenced(identity)?
+                }
+                Some(identity) => match self.run_member(identity)? {
+                    Ended::Stopped => return Ok(()),
+                    Ended::Removed => {
+                        tracing::warn!("this member was removed from its cluster and stays out");
+                        self.dir.mark_removed()?;
+                        continue;
+                    }
+                    Ended::Stale => {
+                        mark!("life: stays out for good");
+                        self.dir.mark_stale()?;
+                        continue;
+                    }
+                    Ended::HistoryLost(reason) => {
+                        set_history_aside(&*self.env.disk)?;
+                        return Err(LifeError::Failed(format!(
+                            "{reason}. The history was set aside: start the member again, and it is \
+                             rebuilt with the help of the others"
+                        )));
+                    }
+                    Ended::Swapped(error) => return Err(error.into()),
+                    Ended::Failed(reason) => return Err(LifeError::Failed(reason)),
+                },
+            };
+            match idle {
+                Idle::Stopped => return Ok(()),
+                Idle::Initialized => {}
+            }
+        }
+    }
+
+    /// Refuses whatever comes from now on.
+    pub fn end(&mut self) {
+        self.shared.reader.store(None);
+        self.transport.stop();
+        self.show(Phase::Stopping);
+        for event in self.shared.turns.inbox.close() {
+            refuse(event, &RequestError::Stopped);
+        }
+    }
+
+    fn create_member(&mut self, new: &NewMember) -> Result<(), GenesisError> {
+        let mut seen = self.seen.lock();
+        let opened = genesis::create_member(&self.env.disk, &mut self.dir, &mut seen, new)?;
+        // Before a peer can be added to the new list. Requests wait until the member runs.
+        self.shared
+            .status
+            .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
+        drop(seen);
+        self.opened = Some(opened);
+        tracing::info!(
+            member = %format_args!("{:x}", new.member_id),
+            cluster = %format_args!("{:x}", new.cluster.id),
+            new_cluster = new.first_entry.is_some(),
+            "data directory initialized"
+        );
+        Ok(())
+    }
+
+    /// Answers admin calls until one of them gives this node an identity.
+    pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifeError> {
+        let mut batch = Vec::new();
+        loop {
+            // Looked at first: then all that its thread has reported is in this batch, and no
+            // successor takes it for a sync of its own.
+            let is_log_closed = self.log_in_use.has_ended();
+            self.shared
+                .turns
+                .inbox
+                .wait_and_drain(&mut batch, IDLE_WAIT);
+            for event in batch.drain(..) {
+                match event {
+                    Event::Stop { done } => {
+                        done.send(());
+                        return Ok(Idle::Stopped);
+                    }
+                    Event::Failed(reason) => return Err(LifeError::Failed(reason)),
+                    Event::Input(Input::Admin(AdminCall::Bootstrap { bootstrap, reply }))
+                        if self.dir.identity().is_none() =>
+                    {
+                        let urls = match bootstrap.peer_urls.as_slice() {
+                            [] => &self.config.advertise_peer_urls,
+                            urls => urls,
+                        };
+                        let (uuid, epoch) = (bootstrap.cluster_uuid, self.config.epoch);
+                        let new = genesis::bootstrap(uuid, epoch, bootstrap.member_id, urls);
+                        let result = self.become_member(&new);
+                        if self.answer_attempt(result, reply)? {
+                            return Ok(Idle::Initialized);
+                        }
+                    }
+                    Event::Input(Input::Admin(AdminCall::Join { join, reply }))
+                        if self.dir.identity().is_none() || join.displaces.is_some() =>
+                    {
+                        let result = self.join(&join, is_log_closed);
+                        if self.answer_attempt(result, reply)? {
+                            return Ok(Idle::Initialized);
+                        }
+                    }
+                    Event::Input(Input::Admin(AdminCall::Recover { recover, reply }))
+                        if matches!(refusal, RequestError::Fenced { .. }) =>
+                    {
+                        if let Err(refused) = self.check_recovery(recover) {
+                            reply.send(Err(refused));
+                            continue;
+                        }
+                        mark!("life: begins an epoch");
+                        // There is no way back from here: running the member completes it.
+                        self.dir.begin_recovery(recover.epoch)?;
+                        reply.send(Ok(()));
+                        return Ok(Idle::Initialized);
+                    }
+                    Event::Input(Input::Admin(AdminCall::Membership { reply })) => {
+                        reply.send(Ok(self.empty_view()));
+                    }
+                    other => refuse(other, refusal),
+                }
+            }
+        }
+    }
+
+    /// Answers a `Bootstrap` or `Join`, and returns whether this node is a member now.
+    ///
+    /// # Errors
+    /// The identity on disk may name the member although the attempt failed. Another attempt would
+    /// clear that member's log, so the node ends instead.
+    fn answer_attempt(
+        &self,
+        result: Result<(), AdminError>,
+        reply: AdminReply<()>,
+    ) -> Result<bool, LifeError> {
+        if let Err(error) = &result
+            && self.dir.is_in_doubt()
+        {
+            reply.send(Err(RequestError::Stopped.into()));
+            return Err(LifeError::Failed(error.to_string()));
+        }
+        let is_member = result.is_ok();
+        reply.send(result);
+        Ok(is_member)
+    }
+
+    /// A peer has refused this directory (W7, C12): it may have voted or acknowledged what it has
+    /// forgotten, so nothing of it reaches a peer again. The process stays up and says so.
+    fn stay_out(&mut self, identity: Identity) -> Result<Idle, LifeError> {
+        tracing::error!(
+            member = %identity.member_id,
+            start = identity.incarnation,
+            "this data directory is refused: the other members know a later start of it, or \
+             another directory of this member, so it is an older copy or a new one under an old \
+             ID and never takes part again. Remove this member from the cluster and add a new one; \
+             start that with an empty data directory and --initial-cluster-state=existing"
+        );
+        self.wait(&RequestError::Stale)
+    }
+
+    fn empty_view(&self) -> MembershipView {
+        let members = Arc::from([]);
+        MembershipView {
+            index: 0,
+            settled: false,
+            term: 0,
+            leader: 0,
+            commit: 0,
+            members,
+            peers: Vec::new(),
+        }
+    }
+
+    pub fn become_member(&mut self, new: &NewMember) -> Result<(), AdminError> {
+        if new.member_id == 0 || new.cluster.uuid == [0; 16] {
+            let text = "member ID 0 and the zero UUID name nobody; choose random ones";
+            return Err(AdminError::Invalid(text.to_owned()));
+        }
+        let urls = &self.config.advertise_peer_urls;
+        if let Some(bad) = urls.iter().find(|url| authority(url).is_err()) {
+            return Err(AdminError::InvalidPeerUrls { url: bad.clone() });
+        }
+        self.create_member(new)
+            .map_err(|error| AdminError::Invalid(error.to_string()))
+    }
+
+    fn show(&self, phase: Phase) {
+        let mut status = MemberStatus::clone(&self.shared.status.load());
+        status.phase = phase;
+        self.shared.status.store(Arc::new(status));
+    }
+}
+
+/// Answers whoever has asked for what cannot be served in this phase.
+fn refuse(event: Event, error: &RequestError) {
+    match event {
+        Event::Input(Input::Propose { reply, .. }) => reply.send(Err(error.clone())),
+        Event::Input(Input::Read { reply }) => reply.send(Err(error.clone())),
+        Event::Input(Input::Admin(call)) => call.refuse(&AdminError::Request(error.clone())),
+        Event::Stop { done } => done.send(()),
+        Event::Input(
+            Input::Lease { .. }
+            | Input::Messages { .. }
+            | Input::ForwardRefused { .. }
+            | Input::PeerRefused { .. },
+        )
+        | Event::Messages { .. }
+        | Event::PeerConnected { .. }
+        | Event::Persisted(_)
+        | Event::SnapshotSent { .. }
+        | Event::SnapshotReceived(_)
+        | Event::StateOpened(_)
+        | Event::Failed(_) => {}
+    }
+}

@@ -1,0 +1,54 @@
+//! How a directory with a restored history becomes that of a member of a new cluster.
+//!
+//! The cluster's first entry stands right behind the last one of the old cluster, as if a snapshot
+//! had brought it. Must not know: snapshot files.
+
+use crate::life::error::LifeError;
+use crate::life::genesis::{NewMember, WAL_DIR, write_identity};
+use quorate_base::env::Disk;
+use quorate_kv::Store;
+use quorate_raft::{
+    EntryId, HardState, Membership, Payload, Persist, PersistId, SnapshotMeta, Term,
+};
+use quorate_storage::{DataDir, PeersSeen, Wal, WalOptions};
+use std::sync::Arc;
+
+/// Makes `dir` the directory of `new`; durable on return.
+pub fn adopt_history(
+    disk: &Arc<dyn Disk>,
+    dir: &mut DataDir,
+    store: Store,
+    new: &NewMember,
+    bump: u64,
+) -> Result<(), LifeError> {
+    let Some(Payload::Membership {
+        membership,
+        context,
+    }) = new.first_entry.as_ref().map(|it| &it.payload)
+    else {
+        return Err(LifeError::Failed(
+            "only a new cluster is restored".to_owned(),
+        ));
+    };
+    let (term, index) = (
+        Term(store.applied().term.0 + 1),
+        store.applied().index.next(),
+    );
+    let first = SnapshotMeta {
+        last: EntryId { term, index },
+        membership: Membership::clone(membership),
+        membership_index: index,
+    };
+    store.hand_to_new_cluster(&first, context, bump)?;
+    let options = WalOptions::new(dir.directory_id(), dir.incarnation());
+    let (mut wal, _) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
+    wal.append(&[Persist {
+        id: PersistId(0),
+        hard_state: Some(HardState { term, vote: None }),
+        entries: Vec::new(),
+    }])?;
+    wal.save_base(&first)?;
+    wal.sync()?;
+    let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
+    Ok(write_identity(dir, &mut seen, new)?)
+}

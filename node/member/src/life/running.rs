@@ -1,0 +1,144 @@
+//! A member with its thread: how it is started, awaited, stopped and dropped.
+//!
+//! Must not know: what the thread does in which phase.
+
+use crate::config::{NodeConfig, REQUEST_BYTES_MAX};
+use crate::driver::disk::LogInUse;
+use crate::driver::event::Event;
+use crate::driver::shared::Shared;
+use crate::driver::sink::PeerSink;
+use crate::driver::volume::Volume;
+use crate::handle::Handle;
+use crate::ids;
+use crate::life::error::LifeError;
+use crate::life::{Lifecycle, idle_status};
+use crate::metrics::Metrics;
+use crate::reply::Reply;
+use crate::transport::{PeerPort, Transport};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::env::Environment;
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::threads::{Thread, spawn};
+use quorate_storage::{self as storage, DataDir, PeersSeen};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::Notify;
+use tokio::sync::oneshot;
+
+// A request that was taken can be logged, and handed to the leader: neither may fail later.
+const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= storage::PAYLOAD_BYTES_MAX);
+const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= crate::transport::FRAME_BYTES_MAX);
+
+/// What this node is in its cluster, with the thread that owns it.
+pub struct Running {
+    handle: Handle,
+    ended: oneshot::Receiver<Result<(), LifeError>>,
+    thread: Option<Thread>,
+}
+
+impl Running {
+    /// Opens the data directory, listens for peers, and is a member as soon as somebody says which.
+    pub fn start(
+        config: &NodeConfig,
+        mut env: Environment,
+        peers: PeerPort,
+        metrics: Arc<Metrics>,
+    ) -> Result<Self, LifeError> {
+        let pid = std::process::id();
+        let (dir, _) = DataDir::open(Arc::clone(&env.disk), &mut *env.rng, pid)?;
+        let is_member = dir.identity().is_some();
+        let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), is_member)?;
+        let seen = Arc::new(Mutex::new(seen));
+        let shared = Arc::new(Shared {
+            turns: Arc::default(),
+            status: ArcSwap::from_pointee(idle_status(&dir, config.epoch)),
+            reader: ArcSwapOption::empty(),
+            boot_nonce: dir.boot_nonce(),
+            applied: Notify::new(),
+            is_watched: false.into(),
+            next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
+            request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
+            clock: Arc::clone(&env.clock),
+            volume: Volume::new(Arc::clone(&env.disk), Arc::clone(&env.clock)),
+        });
+        let sink = Arc::new(PeerSink::new(
+            Arc::clone(&shared),
+            Arc::clone(&metrics),
+            Arc::clone(&seen),
+            Arc::clone(&env.disk),
+        ));
+        let dialer = peers.dialer.clone();
+        let transport = Transport::start(peers, sink).map_err(LifeError::Thread)?;
+        let handle = Handle {
+            shared: Arc::clone(&shared),
+        };
+        let (tell, ended) = oneshot::channel();
+        let mut life = Lifecycle {
+            config: config.clone(),
+            env,
+            dir,
+            transport: Arc::new(transport),
+            dialer,
+            shared,
+            metrics,
+            seen,
+            opened: None,
+            log_in_use: LogInUse::default(),
+        };
+        let thread = spawn("replica", move || {
+            let result = life.run();
+            if let Err(error) = &result {
+                tracing::error!(%error, "the member has stopped");
+            }
+            life.end();
+            // Nobody may be left to hear it.
+            let _ = tell.send(result);
+        });
+        let thread = thread.map_err(LifeError::Thread)?;
+        Ok(Self {
+            handle,
+            ended,
+            thread: Some(thread),
+        })
+    }
+
+    pub fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
+    /// Waits until the member has ended by itself or was stopped.
+    pub async fn ended(&mut self) -> Result<(), LifeError> {
+        (&mut self.ended).await.unwrap_or_else(|_| {
+            Err(LifeError::Failed(
+                "the member's thread has ended without a reason".to_owned(),
+            ))
+        })
+    }
+
+    /// Stops in good order: hands leadership over, finishes what was accepted, syncs.
+    pub async fn stop(&self) {
+        let (done, told) = Reply::channel();
+        if self
+            .handle
+            .shared
+            .turns
+            .inbox
+            .push_always(Event::Stop { done })
+            .is_ok()
+        {
+            // An error means that it has ended before.
+            let _ = told.await;
+        }
+    }
+}
+
+impl Drop for Running {
+    /// Ends the thread as a crash would: nothing is handed over, what is durable stays.
+    fn drop(&mut self) {
+        let killed = Event::Failed("the member was dropped".to_owned());
+        let _ = self.handle.shared.turns.inbox.push_always(killed);
+        if let Some(thread) = self.thread.take() {
+            thread.join();
+        }
+    }
+}

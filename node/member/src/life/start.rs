@@ -1,0 +1,137 @@
+//! The start of a member: log, state machine, core and driver, from what its directory holds.
+//!
+//! Must not know: how the directory became a member's.
+
+use crate::core::{Core, CoreConfig, PROMOTE_LAG_MAX, TICKS_PER_HEARTBEAT};
+use crate::driver::addresses::check_addresses;
+use crate::driver::disk::DiskThread;
+use crate::driver::history::History;
+use crate::driver::timed::TimedDisk;
+use crate::driver::{Driver, Ended};
+use crate::life::Lifecycle;
+use crate::life::directory::Directory;
+use crate::life::error::LifeError;
+use crate::transport::Local;
+use quorate_base::env::Disk;
+use quorate_raft::{Config, Node};
+use quorate_storage::Identity;
+use quorate_storage::space::catchup_bytes_max;
+use std::sync::Arc;
+
+const APPEND_BYTES_MAX: usize = 1 << 20;
+const INFLIGHT_APPENDS_MAX: usize = 256;
+const INFLIGHT_BYTES_MAX: usize = 16 << 20;
+/// Payload bytes a leader holds above its commit index.
+const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
+/// Reads waiting for their floor in the core; each stands for a whole round.
+const CORE_READS_MAX: usize = 1024;
+
+impl Lifecycle {
+    pub(super) fn run_member(&mut self, identity: Identity) -> Result<Ended, LifeError> {
+        let directory = Directory {
+            disk: Arc::clone(&self.env.disk),
+            identity,
+            peers_seen: self.seen.lock().knows_others(),
+        };
+        let (mut wal, recovered) = match self.opened.take() {
+            Some(opened) => opened,
+            None => directory.open_log(directory.log_options())?,
+        };
+        let (history_disk, options) = (self.history_disk(), directory.history_options());
+        let (mut store, restored) =
+            directory.open_state(&history_disk, options, &mut wal, recovered)?;
+        if identity.recovering {
+            self.dir.end_recovery()?;
+        }
+        store.answer_only(self.shared.boot_nonce);
+        let ours = &self.config.advertise_peer_urls;
+        check_addresses(identity.member_id.0, ours, &store.reader().members())?;
+        let last = restored.entries.last().map(|entry| entry.id.index);
+        let log_found = last.unwrap_or(restored.snapshot.last.index);
+        let seed = self.env.rng.next_u64();
+        let raft = Node::new(self.raft_config(&identity, seed), restored)
+            .map_err(LifeError::Contradiction)?;
+        let core = Core::new(self.core_config(&identity), raft, store);
+        self.transport.identify(Some(self.local(&identity)));
+        let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
+        let clock = Arc::clone(&shared.clock);
+        let disk = DiskThread::start(wal, Arc::clone(&shared.turns), clock, Arc::clone(&metrics))
+            .map_err(LifeError::Thread)?;
+        self.log_in_use = disk.log_in_use();
+        let history = History {
+            disk: history_disk,
+            options,
+            local: self.local(&identity),
+            log_found,
+        };
+        let transport = Arc::clone(&self.transport);
+        let mut driver = Driver::new(core, disk, transport, shared, metrics, history);
+        let ended = match driver.serve_state() {
+            Ok(()) => self.shared.turns.run(Box::new(driver)),
+            Err(ended) => ended,
+        };
+        self.shared.reader.store(None);
+        Ok(ended)
+    }
+
+    /// The disk as the history sees it: its syncs are timed.
+    fn history_disk(&self) -> Arc<dyn Disk> {
+        let (disk, clock) = (Arc::clone(&self.env.disk), Arc::clone(&self.shared.clock));
+        let times = self.metrics.storage.history_sync_seconds.clone();
+        Arc::new(TimedDisk::new(disk, clock, times))
+    }
+
+    fn raft_config(&self, identity: &Identity, seed: u64) -> Config {
+        let ticks = TICKS_PER_HEARTBEAT;
+        let election = self.config.election_ms * ticks / self.config.heartbeat_ms.max(1);
+        Config {
+            id: identity.member_id,
+            election_ticks: u32::try_from(election).unwrap_or(u32::MAX / 4),
+            heartbeat_ticks: u32::try_from(ticks).unwrap_or(1),
+            seed,
+            append_bytes_max: APPEND_BYTES_MAX,
+            inflight_appends_max: INFLIGHT_APPENDS_MAX,
+            inflight_bytes_max: INFLIGHT_BYTES_MAX,
+            uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
+            pending_reads_max: CORE_READS_MAX,
+            promote_lag_max: PROMOTE_LAG_MAX,
+        }
+    }
+
+    fn core_config(&self, identity: &Identity) -> CoreConfig {
+        let entries = self.config.snapshot_catchup_entries;
+        // Kept in memory, and in the log on disk.
+        let catchup_bytes = catchup_bytes_max(self.shared.volume.space().total_bytes);
+        CoreConfig {
+            boot_nonce: self.shared.boot_nonce,
+            cluster_uuid: identity.cluster_uuid,
+            cluster_id: identity.cluster_id,
+            directory_id: identity.directory_id,
+            incarnation: identity.incarnation,
+            life: self.dir.life(),
+            epoch: identity.epoch,
+            name: self.config.name.clone(),
+            client_urls: self.config.advertise_client_urls.clone(),
+            election_ms: self.config.election_ms,
+            tick_ms: (self.config.heartbeat_ms / TICKS_PER_HEARTBEAT).max(1),
+            slow_apply_ms: self.config.slow_apply_ms,
+            catchup_entries: usize::try_from(entries).unwrap_or(usize::MAX / 2),
+            catchup_bytes_max: usize::try_from(catchup_bytes).unwrap_or(usize::MAX),
+            max_learners: self.config.max_learners,
+            strict_reconfig_check: self.config.strict_reconfig_check,
+            comparison: self.config.comparison,
+        }
+    }
+
+    fn local(&self, identity: &Identity) -> Local {
+        Local {
+            cluster_uuid: identity.cluster_uuid,
+            epoch: identity.epoch,
+            member: identity.member_id.0,
+            life: self.dir.life(),
+            peer_urls: self.config.advertise_peer_urls.clone(),
+            seeds: self.seen.lock().seeds().to_vec(),
+            dialer: self.dialer.clone(),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! What members say to each other, besides Raft's own messages.
+//!
+//! Must not know: bytes, sockets.
+
+use quorate_base::caller::Caller;
+use quorate_base::incarnation::PeerStart;
+use quorate_raft::{Envelope, LogIndex, Term};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HelloRefusal {
+    OtherCluster,
+    OtherMember,
+    /// The caller's data directory is an older copy, or a second one is in use (W7): here is the
+    /// start that was seen, with a seal that only that directory can have made.
+    Stale(PeerStart),
+    /// Another data directory is known under the caller's member ID.
+    OtherDirectory,
+    /// Nothing tells that the caller is the member that it says it is: it is not known here, or
+    /// the known address of that member has not confirmed the call. It may try again.
+    Unconfirmed,
+    Removed,
+    /// This node belongs to no cluster yet, or is stopping.
+    NotReady,
+    Version,
+    /// Not now: another snapshot is arriving, or the disk does not take what must be remembered of
+    /// the caller.
+    Busy,
+    /// The two belong to different lives of the cluster: a lost quorum was recovered by hand.
+    OtherEpoch,
+}
+
+/// Why forwarded proposals were not proposed. None of them was, so each may be tried again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForwardRefusal {
+    /// The receiver does not lead, or leads in another term.
+    NotLeader,
+    /// Leadership is being handed over, or too much waits to be committed.
+    Busy,
+    /// The receiver cannot read them, or a peer may not ask for them. Another try would end alike.
+    Inadmissible,
+    NoSpace,
+}
+
+/// A membership change that somebody wants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberRequest {
+    /// Who.
+    pub caller: Caller,
+    /// Which.
+    pub change: MemberChange,
+}
+
+/// A change of the membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    Add {
+        id: u64,
+        peer_urls: Vec<String>,
+        learner: bool,
+        /// Compare-and-set; with it, a change that is in force already counts as done.
+        expected: Option<u64>,
+    },
+    Promote {
+        id: u64,
+        expected: Option<u64>,
+    },
+    Remove {
+        id: u64,
+        expected: Option<u64>,
+    },
+    Update {
+        id: u64,
+        peer_urls: Vec<String>,
+    },
+}
+
+/// Why a [`MemberChange`] was refused; mirrors the replica's admin errors that a leader can give.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallRefusal {
+    NotLeader,
+    /// Compare-and-set failed; the current index.
+    ConfigChanged(u64),
+    Pending,
+    MemberNotFound,
+    MemberIdExists,
+    MemberIdRemoved,
+    PeerUrlExists,
+    NotLearner,
+    LearnerNotReady,
+    TooManyLearners,
+    NotEnoughStarted,
+    Unhealthy,
+    /// The change makes no sense (no voter would be left, URLs missing).
+    Invalid,
+}
+
+impl CallRefusal {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NotLeader => "NotLeader",
+            Self::ConfigChanged(_) => "ConfigChanged",
+            Self::Pending => "Pending",
+            Self::MemberNotFound => "MemberNotFound",
+            Self::MemberIdExists => "MemberIdExists",
+            Self::MemberIdRemoved => "MemberIdRemoved",
+            Self::PeerUrlExists => "PeerUrlExists",
+            Self::NotLearner => "NotLearner",
+            Self::LearnerNotReady => "LearnerNotReady",
+            Self::TooManyLearners => "TooManyLearners",
+            Self::NotEnoughStarted => "NotEnoughStarted",
+            Self::Unhealthy => "Unhealthy",
+            Self::Invalid => "Invalid",
+        }
+    }
+}
+
+/// Asks the leader what remains of a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseQuestion {
+    pub id: i64,
+    /// After it has got its whole TTL again.
+    pub renews: bool,
+}
+
+/// One message of the stream between two members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerMessage {
+    Raft(Envelope),
+    /// A follower hands proposals to the leader of `term`; in another term they are refused, which
+    /// is what lets the follower know when one can never be applied any more.
+    Forward {
+        /// The leader's term as the follower knows it.
+        term: Term,
+        /// Encoded commands, each with the follower's own counter, by which a refusal names it.
+        commands: Vec<(u64, Arc<[u8]>)>,
+    },
+    ForwardRefused {
+        /// From the forward that is refused: one that was sent again in a later term is another
+        /// matter, and may have been proposed.
+        term: Term,
+        why: ForwardRefusal,
+        /// The receiver's own counters of the commands.
+        counters: Vec<u64>,
+    },
+    Call {
+        call: u64,
+        /// What is asked.
+        request: MemberRequest,
+    },
+    CallReply {
+        call: u64,
+        /// The index of the entry that carried the change, or why not.
+        outcome: Result<LogIndex, CallRefusal>,
+    },
+    Ping {
+        /// The sender's clock, ns; comes back unchanged.
+        sent_ns: u64,
+    },
+    Pong {
+        sent_ns: u64,
+    },
+    /// A member has found its history damaged and asks the leader for a snapshot to replace it.
+    HistoryWanted {
+        /// Where its log begins: what the snapshot does not contain is applied again from there.
+        at_least: LogIndex,
+    },
+    /// To the leader of `term`.
+    Leases {
+        term: Term,
+        call: u64,
+        questions: Vec<LeaseQuestion>,
+    },
+    /// The ms that remain of each.
+    LeasesReply {
+        call: u64,
+        answers: Vec<Option<u64>>,
+    },
+    /// Whether the receiver's state had this digest when it had applied `index`.
+    Compare {
+        index: LogIndex,
+        digest: u64,
+    },
+    Compared {
+        is_equal: bool,
+    },
+    /// To the leader, with each ping: clients watch here.
+    Watched,
+}
+
+impl PeerMessage {
+    /// Whether this must arrive once or not at all: its receiver carries it out each time it comes.
+    /// It is never kept for a later connection, and who sends it is told when it has not left.
+    pub const fn is_sent_once(&self) -> bool {
+        match self {
+            Self::Forward { .. } | Self::Call { .. } | Self::Leases { .. } => true,
+            Self::Raft(_)
+            | Self::ForwardRefused { .. }
+            | Self::CallReply { .. }
+            | Self::LeasesReply { .. }
+            | Self::Compare { .. }
+            | Self::Compared { .. }
+            | Self::Watched
+            | Self::Ping { .. }
+            | Self::Pong { .. }
+            | Self::HistoryWanted { .. } => false,
+        }
+    }
+}

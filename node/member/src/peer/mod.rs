@@ -1,0 +1,11 @@
+//! What members say to each other, and how they know each other: plain values.
+//!
+//! `transport` gives them bytes, `storage` remembers whom it has seen, `member` decides.
+
+mod message;
+pub mod url;
+
+pub use message::{
+    CallRefusal, ForwardRefusal, HelloRefusal, LeaseQuestion, MemberChange, MemberRequest,
+    PeerMessage,
+};

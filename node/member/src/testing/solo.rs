@@ -1,0 +1,225 @@
+//! A member alone without Raft or log, for tests of what sits in front of it: real inbox, real
+//! state machine, and a status that a test may change.
+
+use crate::core::input::{AdminCall, Input};
+use crate::driver::event::Event;
+use crate::driver::shared::Shared;
+use crate::driver::volume::Volume;
+use crate::handle::Handle;
+use crate::types::{MemberStatus, MembershipView, Phase, Role};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::env::real::{RealDisk, SystemClock};
+use quorate_base::env::sim::SimDisk;
+use quorate_base::env::{Clock, Disk};
+use quorate_kv::{Member, Store};
+use quorate_raft::{EntryId, LogIndex, Term};
+use quorate_storage::revision_log::Options;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Largest encoded request, bytes: small, so that tests reach it.
+pub const REQUEST_BYTES_MAX: usize = 64 << 10;
+
+/// The member's ID.
+pub const MEMBER_ID: u64 = 0xcafe;
+
+pub struct Solo {
+    pub handle: Handle,
+    /// Set: reads wait, as they do without a quorum.
+    pub hold_reads: Arc<AtomicBool>,
+    /// What it takes for its disk when it looks how full that is.
+    pub volume: SimDisk,
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+    dir: tempfile::TempDir,
+}
+
+impl Solo {
+    /// A member of a cluster of one.
+    pub fn joined() -> Self {
+        Self::start(true)
+    }
+
+    /// A node with an empty directory.
+    pub fn unjoined() -> Self {
+        Self::start(false)
+    }
+
+    /// Changes what the node says about itself.
+    pub fn change(&self, change: impl FnOnce(&mut MemberStatus)) {
+        let mut status = MemberStatus::clone(&self.handle.status());
+        change(&mut status);
+        self.handle.shared.status.store(Arc::new(status));
+    }
+
+    /// The state is gone, as while a snapshot is installed or when the member has ended.
+    pub fn lose_state(&self) {
+        self.handle.shared.reader.store(None);
+    }
+
+    /// Flips a bit of `text` in the stored history, once it is stored.
+    pub fn damage(&self, text: &[u8]) {
+        for _ in 0..1000 {
+            for entry in std::fs::read_dir(self.dir.path().join("history"))
+                .expect("the temporary directory is usable")
+            {
+                let path = entry.expect("the temporary directory is usable").path();
+                let mut bytes = std::fs::read(&path).unwrap_or_default();
+                let found = bytes.windows(text.len()).position(|window| window == text);
+                if let Some(at) = found {
+                    bytes[at] ^= 1;
+                    std::fs::write(&path, bytes).expect("the temporary directory is usable");
+                    return;
+                }
+            }
+            std::thread::sleep(Duration::from_millis(10)); // poll interval
+        }
+        panic!("the history was not stored within 10 s");
+    }
+
+    fn start(joined: bool) -> Self {
+        let dir = tempfile::tempdir().expect("the temporary directory is usable");
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(dir.path()));
+        disk.create_dir("history")
+            .expect("the temporary directory is usable");
+        let (store, _) = Store::open(disk, "history", Options::default())
+            .expect("the temporary directory is usable");
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+        let volume = SimDisk::new(0);
+        let reader = joined.then(|| Arc::new(store.reader()));
+        let handle = Handle {
+            shared: Arc::new(Shared {
+                turns: Arc::default(),
+                status: ArcSwap::from_pointee(status(joined)),
+                reader: ArcSwapOption::new(reader),
+                boot_nonce: 1,
+                applied: Notify::new(),
+                is_watched: false.into(),
+                next_request: AtomicU64::new(1),
+                request_bytes_max: REQUEST_BYTES_MAX,
+                clock: Arc::clone(&clock),
+                volume: Volume::new(volume.door(), clock),
+            }),
+        };
+        let stop = Arc::new(AtomicBool::new(false));
+        let hold_reads = Arc::new(AtomicBool::new(false));
+        let (shared, stopped) = (Arc::clone(&handle.shared), Arc::clone(&stop));
+        let hold = Arc::clone(&hold_reads);
+        let thread = std::thread::spawn(move || run(&shared, store, &hold, &stopped));
+        Self {
+            handle,
+            hold_reads,
+            volume,
+            stop,
+            thread: Some(thread),
+            dir,
+        }
+    }
+}
+
+impl Drop for Solo {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.join().expect("the loop ends when it is told to");
+        }
+    }
+}
+
+fn status(joined: bool) -> MemberStatus {
+    let id = if joined { MEMBER_ID } else { 0 };
+    let member = Member {
+        id,
+        name: "solo".to_owned(),
+        ..Member::default()
+    };
+    MemberStatus {
+        phase: if joined {
+            Phase::Joined
+        } else {
+            Phase::Unjoined
+        },
+        cluster_id: if joined { 0xbeef } else { 0 },
+        cluster_uuid: joined.then_some([7; 16]),
+        member_id: id,
+        directory_id: [9; 16],
+        incarnation: 1,
+        epoch: u64::from(joined),
+        term: 3,
+        leader: id,
+        role: if joined { Role::Leader } else { Role::Follower },
+        is_standby: false,
+        commit: 10,
+        applied: 10,
+        durable: 10,
+        last: 10,
+        last_term: 3,
+        membership_index: 5,
+        membership_settled: true,
+        members: if joined {
+            Arc::new([member])
+        } else {
+            Arc::new([])
+        },
+        peers: Vec::new(),
+    }
+}
+
+fn run(shared: &Shared, mut store: Store, hold_reads: &AtomicBool, stop: &AtomicBool) {
+    let mut reads = Vec::new();
+    let mut batch = Vec::new();
+    let mut index = store.applied().index;
+    while !stop.load(Ordering::Relaxed) {
+        shared
+            .turns
+            .inbox
+            .wait_and_drain(&mut batch, Duration::from_millis(20));
+        let mut replies = Vec::new();
+        for event in batch.drain(..) {
+            match event {
+                Event::Input(Input::Propose { command, reply, .. }) => {
+                    index = LogIndex(index.0 + 1);
+                    let entry = EntryId {
+                        term: Term(3),
+                        index,
+                    };
+                    let (_, applied) = store
+                        .apply(entry, &command)
+                        .expect("the temporary directory is usable");
+                    replies.push((reply, applied));
+                }
+                Event::Input(Input::Read { reply }) => reads.push(reply),
+                Event::Input(Input::Admin(AdminCall::Membership { reply })) => {
+                    reply.send(Ok(view(&shared.status.load())));
+                }
+                // The caller learns that the node has stopped.
+                _ => {}
+            }
+        }
+        if !hold_reads.load(Ordering::Relaxed) {
+            for reply in reads.drain(..) {
+                reply.send(Ok(()));
+            }
+        }
+        store.end_batch();
+        store.log().allow_durable(index);
+        for (reply, applied) in replies {
+            reply.send(Ok(applied));
+        }
+    }
+}
+
+fn view(status: &MemberStatus) -> MembershipView {
+    MembershipView {
+        index: status.membership_index,
+        settled: status.membership_settled,
+        term: status.term,
+        leader: status.leader,
+        commit: status.commit,
+        members: Arc::clone(&status.members),
+        peers: status.peers.clone(),
+    }
+}

@@ -1,0 +1,64 @@
+//! Disks without room: what members do until there is some again.
+
+use super::cluster::TestCluster;
+use crate::RequestError;
+use quorate_kv::{DeleteRange, Interval, Op, Put};
+
+fn fill(cluster: &TestCluster, members: impl IntoIterator<Item = usize>, is_full: bool) {
+    for member in members {
+        cluster.gate(member).set_full(is_full);
+    }
+}
+
+/// What becomes of a write that a member hands to its leader.
+fn forwarded_put(cluster: &TestCluster) -> Result<(), RequestError> {
+    let follower = (cluster.await_leader() + 1) % 3;
+    let put = Put {
+        key: "b".into(),
+        value: "2".into(),
+        ..Put::default()
+    };
+    let handle = cluster.handle(follower);
+    cluster.block_on(handle.propose(Op::Put(put))).map(drop)
+}
+
+#[test]
+fn f12_members_start_on_full_disks_serve_what_they_have_and_take_no_more_until_there_is_room() {
+    let mut cluster = TestCluster::of_static(3);
+    cluster.put(0, "a", "1");
+    fill(&cluster, 0..3, true);
+    for member in 0..3 {
+        cluster.kill(member);
+    }
+    for member in 0..3 {
+        cluster.start(member);
+    }
+    cluster.await_leader();
+    for member in 0..3 {
+        assert_eq!(cluster.get(member, "a").as_deref(), Some("1"));
+    }
+    cluster.wait_for("a write to be refused", || {
+        forwarded_put(&cluster) == Err(RequestError::NoSpace)
+    });
+    let delete = Op::DeleteRange(DeleteRange {
+        interval: Interval::Key("a".into()),
+        prev_kv: false,
+    });
+    let deleted = cluster.block_on(cluster.handle(0).propose(delete));
+    deleted.expect("a deletion needs no more room than the log has");
+    fill(&cluster, 0..3, false);
+    cluster.wait_for("writes to be taken again", || {
+        forwarded_put(&cluster).is_ok()
+    });
+    assert_eq!(cluster.get(0, "a"), None);
+}
+
+#[test]
+fn f12_a_leader_whose_disk_is_nearly_full_hands_over_to_one_that_has_room() {
+    let cluster = TestCluster::of_static(3);
+    let full = cluster.await_leader();
+    fill(&cluster, [full], true);
+    cluster.wait_for("another leader", || cluster.await_leader() != full);
+    assert!(cluster.try_put(full, "a", "1"), "it hands writes over");
+    assert_eq!(cluster.get(full, "a").as_deref(), Some("1"));
+}

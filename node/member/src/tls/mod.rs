@@ -1,0 +1,101 @@
+//! TLS of a node's three ports: which files, what is demanded of callers, and live replacement.
+//!
+//! A [`Port`] holds the certificates of one port. It looks at its files at every handshake (a few
+//! `stat` calls) and swaps in what has changed; connections under way keep what they were made
+//! with. A set of files that cannot be used never replaces one that can.
+//! Must not know: HTTP, frames, who dials whom.
+//! Caveat: sessions are not resumed where callers show certificates, because a resumed session
+//! would not check them again.
+
+mod load;
+mod port;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub use port::{Port, Side};
+pub use settings::{
+    Allowed, Callers, CipherSuite, Own, PortName, PortTls, Settings, Version, cipher_suite,
+};
+
+use crate::metrics::TlsMetrics;
+use quorate_api::tls::FileError;
+use quorate_base::env::Clock;
+use std::sync::Arc;
+
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error("TLS of the {port} port: {source}")]
+    File {
+        port: &'static str,
+        source: FileError,
+    },
+    #[error("TLS of the {port} port: {why}")]
+    Settings { port: &'static str, why: String },
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Ports {
+    pub client: Option<Arc<Port>>,
+    pub peer: Option<Arc<Port>>,
+    pub admin: Option<Arc<Port>>,
+}
+
+impl Ports {
+    pub fn open(
+        settings: &Settings,
+        clock: &Arc<dyn Clock>,
+        metrics: &TlsMetrics,
+    ) -> Result<Self, TlsError> {
+        let open = |name: PortName, settings: &Option<PortTls>| {
+            let open = |settings: &PortTls| {
+                let metrics = metrics.port(name.label());
+                Port::open(name, settings.clone(), Arc::clone(clock), metrics).map(Arc::new)
+            };
+            settings.as_ref().map(open).transpose()
+        };
+        let ports = Self {
+            client: open(PortName::Client, &settings.client)?,
+            peer: open(PortName::Peer, &settings.peer)?,
+            admin: open(PortName::Admin, &settings.admin)?,
+        };
+        ports.check_roles()?;
+        Ok(ports)
+    }
+
+    /// Where one authority signs for everybody, only names tell a client from an administrator.
+    fn check_roles(&self) -> Result<(), TlsError> {
+        let admits_clients = |port: &Option<Arc<Port>>| {
+            let both = port.as_ref().zip(self.client.as_ref());
+            both.is_some_and(|(port, client)| port.admits_callers_of(client))
+        };
+        if admits_clients(&self.admin) {
+            return Err(TlsError::Settings {
+                port: PortName::Admin.label(),
+                why: "--admin-trusted-ca-file and --trusted-ca-file name the same authority, so that \
+                      every client would be an administrator; say who is one with \
+                      --admin-cert-allowed-cn, or give the admin port an authority of its own"
+                    .to_owned(),
+            });
+        }
+        if admits_clients(&self.peer) {
+            tracing::warn!(
+                "--peer-trusted-ca-file and --trusted-ca-file name the same authority: whoever has a \
+                 certificate of it that is good for servers can speak as a member; say who is one \
+                 with --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
+            );
+        }
+        Ok(())
+    }
+
+    pub fn refresh(&self) {
+        self.all().for_each(Port::refresh);
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Port> {
+        [&self.client, &self.peer, &self.admin]
+            .into_iter()
+            .filter_map(|port| port.as_deref())
+    }
+}

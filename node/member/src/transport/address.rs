@@ -1,0 +1,99 @@
+//! Peer URLs as socket addresses.
+//!
+//! Must not know: what is sent there.
+
+use crate::peer::url::split;
+use quorate_base::env::Network;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Place {
+    pub address: SocketAddr,
+    /// The host as the URL names it, which a certificate must be issued for; without brackets.
+    pub host: String,
+    pub secure: bool,
+}
+
+/// All places that the URLs stand for, in order; asks the resolver, so it may take a while.
+pub fn resolve(network: &dyn Network, urls: &[String]) -> io::Result<Vec<Place>> {
+    let mut found = Vec::new();
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "no address is known");
+    for url in urls {
+        match places(network, url) {
+            Ok(places) => found.extend(places),
+            Err(error) => failure = error,
+        }
+    }
+    if found.is_empty() {
+        Err(failure)
+    } else {
+        Ok(found)
+    }
+}
+
+/// The ports of the URLs at an address that is known; asks nobody.
+pub fn places_at(urls: &[String], address: IpAddr) -> Vec<Place> {
+    let place = |url: &String| {
+        let (secure, authority) = split(url).ok()?;
+        let (_, port) = authority.rsplit_once(':')?;
+        Some(Place {
+            address: SocketAddr::new(address, port.parse().ok()?),
+            host: host(authority).to_owned(),
+            secure,
+        })
+    };
+    urls.iter().filter_map(place).collect()
+}
+
+fn places(network: &dyn Network, url: &str) -> io::Result<Vec<Place>> {
+    let (secure, authority) = split(url).map_err(io::Error::other)?;
+    let addresses = network.resolve(authority)?.into_iter();
+    let places = addresses.map(|address| Place {
+        address,
+        host: host(authority).to_owned(),
+        secure,
+    });
+    Ok(places.collect())
+}
+
+/// The host of `host:port`, without brackets.
+fn host(authority: &str) -> &str {
+    let host = authority
+        .rsplit_once(':')
+        .map_or(authority, |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::real::RealNetwork;
+
+    #[test]
+    fn a_place_keeps_the_name_that_a_certificate_must_have() {
+        let urls = [
+            "https://[::1]:2380".to_owned(),
+            "http://127.0.0.1:1".to_owned(),
+        ];
+        let places = resolve(&RealNetwork, &urls).unwrap();
+        assert_eq!((places[0].host.as_str(), places[0].secure), ("::1", true));
+        assert_eq!(
+            (places[1].host.as_str(), places[1].secure),
+            ("127.0.0.1", false)
+        );
+    }
+
+    #[test]
+    fn a_known_address_takes_port_and_name_of_each_url_and_skips_what_is_none() {
+        let urls = ["https://a.b:1", "nonsense", "http://[::1]:2/"].map(str::to_owned);
+        let at = IpAddr::from([10, 0, 0, 7]);
+        let found = places_at(&urls, at);
+        let place = |port, host: &str, secure| Place {
+            address: SocketAddr::new(at, port),
+            host: host.to_owned(),
+            secure,
+        };
+        assert_eq!(found, [place(1, "a.b", true), place(2, "::1", false)]);
+    }
+}

@@ -1,0 +1,235 @@
+//! How peers are reached: by which network and certificates, and how one says hello.
+//!
+//! Must not know: what is said on a connection afterwards.
+
+use super::address::{self, Place};
+use super::frame::{FrameError, FrameReader};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
+use super::stream::{PeerStream, failure_within};
+use super::{Local, message};
+use crate::peer::HelloRefusal;
+use crate::tls::Port;
+use quorate_api::tls::HandshakeFailure;
+use quorate_base::env::real::RealNetwork;
+use quorate_base::env::{Network, Socket};
+use quorate_base::incarnation::{PeerLife, PeerStart};
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest wait for one address to accept: not long enough for a second SYN, for the next attempt
+/// is one, and it asks the resolver again where the peer is now.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Unacknowledged for so long, a connection is given up.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// A snapshot connection that is silent for so long is given up, on both sides: a disk may hold up
+/// the one that writes, and who works without a word says so.
+const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(30);
+const _: () = assert!(SNAPSHOT_SILENCE_MAX.as_secs() > HANDSHAKE_TIMEOUT.as_secs());
+/// Longest list of members that another one may tell.
+const MEMBERSHIP_BYTES_MAX: usize = 16 << 20;
+
+const NOBODY: PeerLife = PeerLife {
+    directory: [0; 16],
+    start: PeerStart {
+        incarnation: 0,
+        boot_nonce: 0,
+        seal: [0; 16],
+    },
+};
+
+#[derive(Clone)]
+pub struct Dialer {
+    pub network: Arc<dyn Network>,
+    /// TLS in both directions; `None`: plaintext in both.
+    pub tls: Option<Arc<Port>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("{0}")]
+    Io(io::Error),
+    #[error("TLS: {0}")]
+    Tls(HandshakeFailure),
+    /// The URL and this member disagree about TLS.
+    #[error("{0}")]
+    Scheme(&'static str),
+    #[error("no Quorate peer answers there: {0}")]
+    Protocol(String),
+    #[error("refused by the peer: {0:?}")]
+    Refused(HelloRefusal),
+    /// We say no to the peer that answered.
+    #[error("the peer is refused: {0:?}")]
+    RefusedHere(HelloRefusal),
+}
+
+impl From<FrameError> for ConnectError {
+    /// With TLS 1.3 a caller hears only after the handshake that he was refused.
+    fn from(error: FrameError) -> Self {
+        match &error {
+            FrameError::Io(io) => failure_within(io).map(Self::Tls),
+            FrameError::Closed
+            | FrameError::ClosedWithin
+            | FrameError::Length { .. }
+            | FrameError::Checksum { .. } => None,
+        }
+        .unwrap_or_else(|| Self::Protocol(error.to_string()))
+    }
+}
+
+impl Dialer {
+    /// Dials by the operating system's network.
+    pub fn real(tls: Option<Arc<Port>>) -> Self {
+        Self {
+            network: Arc::new(RealNetwork),
+            tls,
+        }
+    }
+
+    /// Dials the first place that answers, and begins TLS where the peer port has it. `caller`:
+    /// where the peer was seen last, which is tried before the resolver is asked.
+    pub(super) fn dial(
+        &self,
+        urls: &[String],
+        caller: Option<IpAddr>,
+    ) -> Result<PeerStream, ConnectError> {
+        let seen = caller.map(|caller| address::places_at(urls, caller));
+        for place in seen.unwrap_or_default() {
+            if let Ok(stream) = self.connect(&place) {
+                return Ok(stream);
+            }
+        }
+        let places = address::resolve(&*self.network, urls).map_err(ConnectError::Io)?;
+        let mut failure = ConnectError::Io(io::ErrorKind::NotFound.into());
+        for place in places {
+            match self.connect(&place) {
+                Ok(stream) => return Ok(stream),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
+        // Never plaintext because a URL says so: whoever can change a URL could then listen.
+        match (place.secure, self.tls.is_some()) {
+            (true, true) | (false, false) => {}
+            (false, true) => {
+                return Err(ConnectError::Scheme(
+                    "its peer URL begins with http://, and this member speaks TLS to its peers \
+                     only; give that member an https:// peer URL",
+                ));
+            }
+            (true, false) => {
+                return Err(ConnectError::Scheme(
+                    "its peer URL begins with https://, and this member has no --peer-cert-file; \
+                     start it with the TLS flags of peers",
+                ));
+            }
+        }
+        let socket = self.network.connect(place.address, CONNECT_TIMEOUT);
+        let socket = socket.map_err(ConnectError::Io)?;
+        let limited = socket.set_silence_max(SILENCE_MAX);
+        limited.map_err(ConnectError::Io)?;
+        match &self.tls {
+            None => Ok(PeerStream::plain(socket)),
+            Some(port) => PeerStream::dial(socket, &place.host, port).map_err(ConnectError::Tls),
+        }
+    }
+}
+
+/// Opens a connection for one snapshot to `peer`.
+///
+/// # Errors
+/// [`ConnectError`]; `Refused(Busy)` while another snapshot arrives there.
+pub fn connect_snapshot(
+    local: &Local,
+    peer: u64,
+    urls: &[String],
+) -> Result<PeerStream, ConnectError> {
+    let stream = local.dialer.dial(urls, None)?;
+    let reply = handshake(&stream, &local.hello(peer, Purpose::Snapshot))?;
+    if reply.member != peer {
+        return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
+    }
+    expect_silence(stream.socket()).map_err(ConnectError::Io)?;
+    Ok(stream)
+}
+
+/// Asks the node at `urls` for the replicated membership, encoded, and for its epoch.
+pub fn query_membership(dialer: &Dialer, urls: &[String]) -> Result<(Vec<u8>, u64), ConnectError> {
+    let question = Hello {
+        cluster_uuid: [0; 16],
+        epoch: 0,
+        from: 0,
+        to: 0,
+        life: NOBODY,
+        seen: None,
+        purpose: Purpose::Query,
+        peer_urls: Vec::new(),
+    };
+    let stream = dialer.dial(urls, None)?;
+    let mut bytes = Vec::new();
+    question.put(&mut bytes);
+    let limited = stream.socket().set_read_timeout(HANDSHAKE_TIMEOUT);
+    limited.map_err(ConnectError::Io)?;
+    (&stream).write_all(&bytes).map_err(ConnectError::Io)?;
+    let mut reader = FrameReader::new(&stream);
+    reader.limit(MEMBERSHIP_BYTES_MAX);
+    let protocol = |error: String| ConnectError::Protocol(error);
+    let reply = HelloReply::decode(reader.next_frame()?);
+    let reply = reply.map_err(|error| protocol(error.to_string()))?;
+    if let Some(refusal) = reply.refusal {
+        return Err(ConnectError::Refused(refusal));
+    }
+    match reader.next_frame()? {
+        [message::number::MEMBERSHIP, encoded @ ..] => Ok((encoded.to_vec(), reply.epoch)),
+        _ => Err(protocol(
+            "another frame instead of the membership".to_owned(),
+        )),
+    }
+}
+
+/// From now on the connection carries a snapshot: it may be silent for longer than one that says
+/// hello.
+pub(super) fn expect_silence(socket: &dyn Socket) -> io::Result<()> {
+    socket.set_read_timeout(SNAPSHOT_SILENCE_MAX)?;
+    socket.set_write_timeout(SNAPSHOT_SILENCE_MAX)?;
+    // The connection would be lost earlier when the peer does not read for a while.
+    socket.set_silence_max(SNAPSHOT_SILENCE_MAX)
+}
+
+pub(super) fn handshake(stream: &PeerStream, hello: &Hello) -> Result<HelloReply, ConnectError> {
+    let mut bytes = Vec::new();
+    hello.put(&mut bytes);
+    let socket = stream.socket();
+    socket
+        .set_read_timeout(HANDSHAKE_TIMEOUT)
+        .and_then(|()| socket.set_write_timeout(HANDSHAKE_TIMEOUT))
+        .map_err(ConnectError::Io)?;
+    let mut writer = stream;
+    let said = writer.write_all(&bytes);
+    // The reply is the only frame that comes back before we ask for more, so nothing is lost in
+    // the reader's buffer. A refusal by TLS may be waiting even when nothing could be said.
+    let mut reader = FrameReader::new(stream);
+    reader.limit(HELLO_BYTES_MAX);
+    let answer = match (reader.next_frame(), said) {
+        (Ok(frame), Ok(())) => frame,
+        (Err(error), Ok(())) => return Err(error.into()),
+        (heard, Err(said)) => {
+            let refused = heard.err().map(ConnectError::from);
+            return Err(match refused {
+                Some(refused @ ConnectError::Tls(_)) => refused,
+                _ => ConnectError::Io(said),
+            });
+        }
+    };
+    let reply =
+        HelloReply::decode(answer).map_err(|error| ConnectError::Protocol(error.to_string()))?;
+    match reply.refusal {
+        None => Ok(reply),
+        Some(refusal) => Err(ConnectError::Refused(refusal)),
+    }
+}

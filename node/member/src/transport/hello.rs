@@ -1,0 +1,158 @@
+//! The first words on a connection: who dials whom, which life of which directory, and the answer.
+//!
+//! Must not know: what follows.
+
+use super::frame::{FRAME_ITEMS_MAX, put_frame};
+use super::message::number;
+use crate::config::{URL_BYTES_MAX, URLS_MAX};
+use crate::peer::HelloRefusal;
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use quorate_base::incarnation::{PeerLife, PeerStart};
+
+/// Raised when frames change their meaning; both sides must agree.
+pub const PROTOCOL_VERSION: u32 = 4;
+
+/// Longest hello: as many URLs as there may be, each as long as it may be, and the rest.
+pub(super) const HELLO_BYTES_MAX: usize = (URLS_MAX + 1) * (URL_BYTES_MAX + 4);
+
+/// First bytes of a hello: tells our peers from anything else that dials the port.
+const MAGIC: [u8; 8] = *b"quorate\n";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Messages,
+    /// One snapshot, so that it delays no message.
+    Snapshot,
+    /// One question for the membership, asked by a node that has no identity yet, or that does not
+    /// know a caller.
+    Query,
+    /// One question: is it you who has just called me, in this life? It is asked at the address
+    /// where that member is known to be, and answered yes or no.
+    Confirm,
+}
+
+impl Purpose {
+    /// Whether only a member of the cluster may ask for it.
+    pub(super) const fn is_a_members(self) -> bool {
+        match self {
+            Self::Messages | Self::Snapshot => true,
+            Self::Query | Self::Confirm => false,
+        }
+    }
+}
+
+/// Who dials, and whom he believes to have reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// UUID of the caller's cluster; all zero for a query.
+    pub cluster_uuid: [u8; 16],
+    /// Which life of that cluster the caller belongs to; 0 for a query.
+    pub epoch: u64,
+    /// The caller; 0 for a query.
+    pub from: u64,
+    /// Whom he wants; 0 for a query.
+    pub to: u64,
+    /// Which life of which data directory calls (W7), in the words that only the two know. With
+    /// [`Purpose::Confirm`]: the life that has called here under the name of `to`.
+    pub life: PeerLife,
+    /// The last start of `to` that the caller has seen: an older copy learns from it what it is,
+    /// even if it knows nobody whom it could ask.
+    pub seen: Option<PeerStart>,
+    pub purpose: Purpose,
+    /// Where the caller is reached: a member that has not yet applied the caller's addition can
+    /// answer it all the same (C15).
+    pub peer_urls: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HelloReply {
+    /// Whether frames may follow.
+    pub refusal: Option<HelloRefusal>,
+    /// The answering member; 0 while unjoined.
+    pub member: u64,
+    /// Which life of its cluster it belongs to; 0 while unjoined.
+    pub epoch: u64,
+    /// Which life of which data directory answers; told to nobody who is refused.
+    pub life: Option<PeerLife>,
+}
+
+codec! {
+    struct Hello { cluster_uuid, epoch, from, to, life, seen, purpose, peer_urls }
+
+    enum Purpose {
+        1 = Messages,
+        2 = Snapshot,
+        3 = Query,
+        4 = Confirm,
+    }
+
+    struct HelloReply { refusal, member, epoch, life }
+
+    enum HelloRefusal {
+        1 = OtherCluster,
+        2 = OtherMember,
+        3 = Stale(seen),
+        4 = Removed,
+        5 = NotReady,
+        6 = Version,
+        7 = Busy,
+        8 = OtherEpoch,
+        9 = OtherDirectory,
+        10 = Unconfirmed,
+    }
+}
+
+impl Hello {
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_frame(out, |to| {
+            to.push(number::HELLO);
+            MAGIC.write(to);
+            PROTOCOL_VERSION.write(to);
+            self.write(to);
+        });
+    }
+
+    /// Reads the first frame of a connection. `Ok(None)`: another protocol version.
+    pub fn decode(frame: &[u8]) -> Result<Option<Self>, DecodeError> {
+        let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
+        from.format("first frame", number::HELLO)?;
+        if from.read::<[u8; 8]>()? != MAGIC {
+            return Err(DecodeError::Unknown {
+                what: "greeting",
+                number: 0,
+                at: 1,
+            });
+        }
+        if from.read::<u32>()? != PROTOCOL_VERSION {
+            return Ok(None);
+        }
+        let hello: Self = from.read_all()?;
+        check_urls(&hello.peer_urls)?;
+        Ok(Some(hello))
+    }
+}
+
+/// Whoever sends them may be anybody: no more URLs, and no longer ones, than a member may have.
+pub(super) fn check_urls(urls: &[String]) -> Result<(), DecodeError> {
+    if urls.len() > URLS_MAX || urls.iter().any(|url| url.len() > URL_BYTES_MAX) {
+        return Err(DecodeError::TooLarge {
+            what: "more or longer URLs than a member may have",
+        });
+    }
+    Ok(())
+}
+
+impl HelloReply {
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_frame(out, |to| {
+            to.push(number::HELLO_REPLY);
+            self.write(to);
+        });
+    }
+
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
+        from.format("answer to a hello", number::HELLO_REPLY)?;
+        from.read_all()
+    }
+}

@@ -1,0 +1,94 @@
+//! The messages of members as frames. Numbers are part of the protocol: never renumber.
+//!
+//! Must not know: sockets.
+
+use super::frame::{FRAME_ITEMS_MAX, put_frame};
+use super::hello::check_urls;
+use crate::peer::{
+    CallRefusal, ForwardRefusal, LeaseQuestion, MemberChange, MemberRequest, PeerMessage,
+};
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 21 are in [`PeerMessage`]'s,
+/// 11 to 15 in those of `SnapshotMessage`.
+pub(super) mod number {
+    pub const HELLO: u8 = 1;
+    pub const HELLO_REPLY: u8 = 2;
+    pub const MEMBERSHIP: u8 = 10;
+}
+
+codec! {
+    enum PeerMessage {
+        3 = Raft(envelope),
+        4 = Forward { term, commands },
+        5 = ForwardRefused { term, why, counters },
+        6 = Call { call, request },
+        7 = CallReply { call, outcome },
+        8 = Ping { sent_ns },
+        9 = Pong { sent_ns },
+        16 = HistoryWanted { at_least },
+        17 = Leases { term, call, questions },
+        18 = LeasesReply { call, answers },
+        19 = Compare { index, digest },
+        20 = Compared { is_equal },
+        21 = Watched,
+    }
+
+    enum ForwardRefusal {
+        1 = NotLeader,
+        2 = Busy,
+        3 = Inadmissible,
+        4 = NoSpace,
+    }
+
+    enum MemberChange {
+        1 = Add { id, peer_urls, learner, expected },
+        2 = Promote { id, expected },
+        3 = Remove { id, expected },
+        4 = Update { id, peer_urls },
+    }
+
+    enum CallRefusal {
+        1 = NotLeader,
+        2 = ConfigChanged(current),
+        3 = Pending,
+        4 = MemberNotFound,
+        5 = MemberIdExists,
+        6 = PeerUrlExists,
+        7 = NotLearner,
+        8 = LearnerNotReady,
+        9 = TooManyLearners,
+        10 = NotEnoughStarted,
+        11 = Unhealthy,
+        12 = Invalid,
+        13 = MemberIdRemoved,
+    }
+
+    struct LeaseQuestion { id, renews }
+    struct MemberRequest { caller, change }
+}
+
+impl PeerMessage {
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_frame(out, |to| self.write(to));
+    }
+
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        let message = Reader::new(frame, FRAME_ITEMS_MAX).read_all()?;
+        if let Self::Call { request, .. } = &message
+            && let MemberChange::Add { peer_urls, .. } | MemberChange::Update { peer_urls, .. } =
+                &request.change
+        {
+            check_urls(peer_urls)?;
+        }
+        Ok(message)
+    }
+}
+
+/// What a member answers to a query: the replicated membership in the state machine's encoding.
+pub fn put_membership(encoded: &[u8], out: &mut Vec<u8>) {
+    put_frame(out, |to| {
+        to.push(number::MEMBERSHIP);
+        to.extend_from_slice(encoded);
+    });
+}

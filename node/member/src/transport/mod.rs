@@ -1,0 +1,204 @@
+//! Peers: length-prefixed, checksummed frames over one TCP connection each way, with TLS on both
+//! sides where the peer port has certificates.
+//!
+//! Every connection begins with a hello that names cluster, both members, and which life of its
+//! data directory the caller is (W7); strangers, stale copies and removed members are refused
+//! before their first message, and are told nothing that would help them to come back as somebody
+//! else. Nothing here ever blocks the replica.
+//! Must not know: Raft's rules, storage, who leads.
+
+use crate::peer::{HelloRefusal, PeerMessage};
+use quorate_base::incarnation::{OwnLife, PeerLife, PeerStart};
+mod address;
+mod dialer;
+mod frame;
+mod hello;
+mod introduction;
+mod message;
+mod receiver;
+mod sender;
+mod snapshot_message;
+mod stream;
+mod transfer;
+mod turn;
+
+pub use dialer::{ConnectError, Dialer, connect_snapshot, query_membership};
+pub use frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES, put_frame};
+pub use hello::{Hello, HelloReply, PROTOCOL_VERSION, Purpose};
+pub use quorate_base::codec::DecodeError;
+pub use sender::Sent;
+#[cfg(test)]
+pub(crate) use snapshot_message::SnapshotMessage;
+pub use stream::PeerStream;
+pub use transfer::{BEAT, Beat, IncomingSnapshot, SnapshotOffer, TransferError, send_snapshot};
+pub use turn::SnapshotTurn;
+
+use crate::metrics::PeerMetrics;
+use quorate_base::env::Listener;
+use quorate_base::env::locks::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// Who we are among peers; fixed while the process lives.
+#[derive(Clone)]
+pub struct Local {
+    pub cluster_uuid: [u8; 16],
+    /// Which life of it: members of another one are strangers.
+    pub epoch: u64,
+    pub member: u64,
+    pub life: OwnLife,
+    pub peer_urls: Vec<String>,
+    /// Where members were reached when this one joined: whom to ask while none is known.
+    pub seeds: Vec<String>,
+    pub dialer: Dialer,
+}
+
+pub struct PeerPort {
+    pub listeners: Vec<Box<dyn Listener>>,
+    /// Its TLS is what callers must go through as well.
+    pub dialer: Dialer,
+}
+
+impl Local {
+    fn hello(&self, to: u64, purpose: Purpose) -> Hello {
+        Hello {
+            cluster_uuid: self.cluster_uuid,
+            epoch: self.epoch,
+            from: self.member,
+            to,
+            life: self.life.told_to(to),
+            seen: None,
+            purpose,
+            peer_urls: self.peer_urls.clone(),
+        }
+    }
+}
+
+/// Where messages and facts about connections go. Called from transport's threads; must not block.
+pub trait Sink: Send + Sync {
+    /// Messages of one peer, in order, and the bytes they came in. May drop them when it has no
+    /// room.
+    fn deliver(&self, from: u64, messages: Vec<PeerMessage>, bytes: usize);
+    fn counters(&self, local: u64, peer: u64) -> PeerMetrics;
+    /// Whether this life of a peer may talk to us; remembers the newest one durably. `known`: it is
+    /// certain that this is the peer, because it was asked at its known address.
+    ///
+    /// # Errors
+    /// Why not; [`HelloRefusal::Unconfirmed`] for a peer that was never seen and is not known.
+    fn admit(&self, local: u64, peer: u64, life: PeerLife, known: bool)
+    -> Result<(), HelloRefusal>;
+    fn seen(&self, peer: u64) -> Option<PeerStart>;
+    /// Whether a peer leads, as far as is known here.
+    fn leads(&self, peer: u64) -> bool;
+    /// Where `peer` is reached according to a membership that another member has told.
+    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>>;
+    /// A peer refused us, when we were `member`, or has called and proved us an older copy.
+    fn refused(&self, member: u64, by: u64, why: HelloRefusal);
+    fn connected(&self, peer: u64, peer_urls: &[String]);
+    /// The replicated membership, encoded, for a node that asks; `None` while there is none.
+    fn membership(&self) -> Option<Vec<u8>>;
+    /// A peer offers a snapshot. No other one arrives before `turn` is dropped. Called, as all that
+    /// follows, from the connection's own thread, which may block.
+    fn begin_snapshot(
+        &self,
+        from: u64,
+        offer: SnapshotOffer,
+        turn: SnapshotTurn,
+        beat: Beat<'_>,
+    ) -> Result<Box<dyn IncomingSnapshot>, TransferError>;
+    fn now_ms(&self) -> u64;
+}
+
+pub struct Transport {
+    who: Arc<receiver::Who>,
+    sink: Arc<dyn Sink>,
+    acceptor: receiver::Acceptor,
+    links: Arc<Links>,
+}
+
+/// Outgoing connections by member; the acceptor tells them who has called.
+type Links = Mutex<BTreeMap<u64, Arc<sender::Link>>>;
+
+impl Transport {
+    /// Listens; refuses every caller with `NotReady` until [`Transport::identify`].
+    pub fn start(port: PeerPort, sink: Arc<dyn Sink>) -> io::Result<Self> {
+        let who = Arc::new(receiver::Who::empty());
+        let links = Arc::new(Links::default());
+        let known = (Arc::clone(&who), Arc::clone(&links));
+        let acceptor = receiver::Acceptor::start(port, known, Arc::clone(&sink))?;
+        Ok(Self {
+            who,
+            sink,
+            acceptor,
+            links,
+        })
+    }
+
+    /// From now on we are somebody. `None`: nobody again (removed, stopping).
+    pub fn identify(&self, local: Option<Local>) {
+        if local.is_none() {
+            let mut links = self.links.lock();
+            links.values().for_each(|link| link.close());
+            links.clear();
+        }
+        self.who.store(local.map(Arc::new));
+    }
+
+    /// Makes the set of outgoing links equal to `peers` (member ID to peer URLs; an entry without
+    /// URLs keeps those already known).
+    pub fn set_peers(&self, peers: &BTreeMap<u64, Vec<String>>) -> io::Result<()> {
+        let Some(local) = self.who.load_full() else {
+            return Ok(());
+        };
+        let mut links = self.links.lock();
+        links.retain(|id, link| {
+            let stays = peers.contains_key(id);
+            if !stays {
+                link.close();
+            }
+            stays
+        });
+        for (&id, urls) in peers {
+            match links.get(&id) {
+                Some(link) => link.set_urls(urls),
+                None if id == local.member || urls.is_empty() => {}
+                None => {
+                    let (local, sink) = (Arc::clone(&local), Arc::clone(&self.sink));
+                    let link = sender::Link::start(id, urls.clone(), local, sink)?;
+                    links.insert(id, link);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends whole frames to a peer without blocking; see [`Sent`].
+    pub fn send(&self, to: u64, frames: Vec<u8>, must_connect: bool) -> Sent {
+        let link = self.links.lock().get(&to).cloned();
+        match link {
+            Some(link) => link.send(frames, must_connect),
+            None => Sent::Disconnected,
+        }
+    }
+
+    /// When the outgoing connection to `peer` was established, ms of the process clock.
+    pub fn connected_since_ms(&self, peer: u64) -> Option<u64> {
+        let links = self.links.lock();
+        links.get(&peer).and_then(|link| link.connected_since_ms())
+    }
+
+    /// Closes what a peer has opened here: it was removed.
+    pub fn disconnect(&self, peer: u64) {
+        self.acceptor.disconnect(peer);
+    }
+
+    /// Closes everything; threads end soon after.
+    pub fn stop(&self) {
+        self.identify(None);
+        self.acceptor.stop();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,560 @@
+//! The incoming half: accepts connections, checks who calls, and turns frames into messages.
+//!
+//! One thread per connection, a bounded number of connections. Whatever has arrived is handed on
+//! as one batch. A frame that is damaged, malformed or of a stranger closes its connection with
+//! one line in the log and does nothing else. Must not know: what the messages mean.
+
+use super::dialer::{Dialer, HANDSHAKE_TIMEOUT, SILENCE_MAX, expect_silence};
+use super::frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES};
+use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
+use super::message::put_membership;
+use super::stream::PeerStream;
+use super::turn::SnapshotTurn;
+use super::{Links, Local, PeerPort, Sink, introduction, transfer};
+use crate::metrics::PeerMetrics;
+use crate::peer::{HelloRefusal, PeerMessage};
+use crate::tls::Side;
+use arc_swap::ArcSwapOption;
+use quorate_api::tls::HandshakeFailure;
+use quorate_base::codec::DecodeError;
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::threads::{Thread, sleep, spawn};
+use quorate_base::env::{Listener, Socket};
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Connections at any time, all peers and purposes together.
+pub const CONNECTIONS_MAX: usize = 128;
+/// Messages handed on at once; more wait in the socket.
+const BATCH_MAX: usize = 1024;
+/// Bytes handed on at once, or one frame.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// How long a stop tries to wake an accepting thread.
+const WAKE_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long a caller may take to say who it is, in all.
+const HELLO_MS_MAX: u64 = 5_000;
+/// How long a frame may take from its first byte to its last: for the longest one, a megabyte in a
+/// second.
+const FRAME_MS_MAX: u64 = 60_000;
+/// How often a connection that waits for a frame looks at the time.
+const FRAME_LOOK: Duration = Duration::from_secs(5);
+/// Bytes of frames that have begun and not ended, all connections together.
+const UNFINISHED_BYTES_MAX: usize = 256 << 20;
+
+/// Who we are, once we are somebody; shared with the acceptor, which runs before.
+pub(super) type Who = ArcSwapOption<Local>;
+
+#[derive(Debug, thiserror::Error)]
+enum Closed {
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+    #[error("malformed message: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("TLS: {0}")]
+    Tls(HandshakeFailure),
+    #[error("refused: {0:?}")]
+    Refused(HelloRefusal),
+    #[error("a message names member {found:x} as its sender, the connection is of {expected:x}")]
+    Impostor { found: u64, expected: u64 },
+    #[error("a message for member {0:x} arrived here")]
+    Misdelivered(u64),
+    #[error("a frame did not end within {FRAME_MS_MAX} ms, or a hello within {HELLO_MS_MAX} ms")]
+    Slow,
+    #[error(
+        "frames that have begun and not ended hold {UNFINISHED_BYTES_MAX} bytes, all connections \
+         together"
+    )]
+    NoRoom,
+    #[error("the node is stopping")]
+    Stopping,
+}
+
+struct Shared {
+    who: Arc<Who>,
+    links: Arc<Links>,
+    sink: Arc<dyn Sink>,
+    dialer: Dialer,
+    stopping: AtomicBool,
+    /// Bytes of frames that have begun and not ended.
+    unfinished: AtomicUsize,
+    next: AtomicU64,
+    /// Open connections by number, the oldest first.
+    open: Mutex<BTreeMap<u64, Open>>,
+    /// A snapshot is arriving, or not installed yet.
+    receiving: Arc<AtomicBool>,
+}
+
+/// An open connection, kept so that it can be closed.
+struct Open {
+    stream: Arc<dyn Socket>,
+    /// Who sends messages on it; 0 for nobody.
+    peer: u64,
+    /// Who sends a snapshot on it; 0 for nobody.
+    snapshot_from: u64,
+    /// The caller has said who it is, and may stay.
+    admitted: bool,
+}
+
+pub(super) struct Acceptor {
+    shared: Arc<Shared>,
+    addresses: Vec<SocketAddr>,
+    threads: Mutex<Vec<Thread>>,
+}
+
+impl Acceptor {
+    pub(super) fn start(
+        port: PeerPort,
+        (who, links): (Arc<Who>, Arc<Links>),
+        sink: Arc<dyn Sink>,
+    ) -> io::Result<Self> {
+        let shared = Arc::new(Shared {
+            who,
+            links,
+            sink,
+            dialer: port.dialer,
+            stopping: AtomicBool::new(false),
+            unfinished: AtomicUsize::new(0),
+            next: AtomicU64::new(0),
+            open: Mutex::new(BTreeMap::new()),
+            receiving: Arc::default(),
+        });
+        let mut addresses = Vec::new();
+        let mut threads = Vec::new();
+        for listener in port.listeners {
+            addresses.push(listener.local_addr()?);
+            let shared = Arc::clone(&shared);
+            threads.push(spawn("peer-accept", move || accept(&shared, &*listener))?);
+        }
+        let threads = Mutex::new(threads);
+        Ok(Self {
+            shared,
+            addresses,
+            threads,
+        })
+    }
+
+    pub(super) fn stop(&self) {
+        if self.shared.stopping.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        for open in self.shared.open.lock().values() {
+            open.stream.shutdown(Shutdown::Both);
+        }
+        for address in &self.addresses {
+            // Wakes the accepting thread, which then sees the flag.
+            let network = &self.shared.dialer.network;
+            let _ = network.connect(reachable(*address), WAKE_TIMEOUT);
+        }
+        // Once they have ended, the ports are free.
+        for thread in self.threads.lock().drain(..) {
+            thread.join();
+        }
+    }
+
+    pub(super) fn disconnect(&self, peer: u64) {
+        for open in self.shared.open.lock().values() {
+            if open.peer == peer {
+                open.stream.shutdown(Shutdown::Both);
+            }
+        }
+    }
+}
+
+impl Drop for Acceptor {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// An unspecified address is reached through loopback.
+fn reachable(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => std::net::Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    address
+}
+
+fn accept(shared: &Arc<Shared>, listener: &dyn Listener) {
+    loop {
+        let accepted = listener.accept();
+        if shared.stopping.load(Ordering::Acquire) {
+            return;
+        }
+        let (stream, from) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a peer connection");
+                // Typically out of descriptors: do not spin.
+                sleep(Duration::from_millis(50));
+                continue;
+            }
+        };
+        let number = shared.next.fetch_add(1, Ordering::Relaxed);
+        {
+            let mut open = shared.open.lock();
+            if open.len() >= CONNECTIONS_MAX && !make_room(&mut open) {
+                tracing::warn!(%from, "peer connection refused: {CONNECTIONS_MAX} are open");
+                continue;
+            }
+            let stream = Arc::clone(&stream);
+            open.insert(
+                number,
+                Open {
+                    stream,
+                    peer: 0,
+                    snapshot_from: 0,
+                    admitted: false,
+                },
+            );
+        }
+        let thread = Arc::clone(shared);
+        let spawned = spawn("peer-receive", move || {
+            if let Err(reason) = serve(&thread, (number, from), &stream) {
+                report(&thread, from, &reason);
+            }
+            stream.shutdown(Shutdown::Both);
+            thread.open.lock().remove(&number);
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "cannot serve a peer connection");
+            shared.open.lock().remove(&number);
+        }
+    }
+}
+
+fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
+    match (reason, &shared.dialer.tls) {
+        (Closed::Frame(FrameError::Closed) | Closed::Stopping, _) => {}
+        (Closed::Refused(HelloRefusal::NotReady), _) => {
+            tracing::debug!(%from, %reason, "peer connection closed");
+        }
+        (Closed::Tls(failure), Some(port)) => port.failed(Side::Accept, &from, failure),
+        _ => tracing::warn!(%from, %reason, "peer connection closed"),
+    }
+}
+
+/// Closes the oldest connection whose caller has not said who it is; returns whether there was
+/// one. Whoever only holds connections open cannot keep a peer out.
+fn make_room(open: &mut BTreeMap<u64, Open>) -> bool {
+    let stranger = open.iter().find(|(_, open)| !open.admitted);
+    let Some(number) = stranger.map(|(number, _)| *number) else {
+        return false;
+    };
+    if let Some(stranger) = open.remove(&number) {
+        // Its thread sees the end of the stream.
+        stranger.stream.shutdown(Shutdown::Both);
+    }
+    true
+}
+
+fn serve(
+    shared: &Shared,
+    (number, address): (u64, SocketAddr),
+    socket: &Arc<dyn Socket>,
+) -> Result<(), Closed> {
+    socket.set_silence_max(SILENCE_MAX)?;
+    let stream = match &shared.dialer.tls {
+        None => PeerStream::plain(Arc::clone(socket)),
+        Some(port) => PeerStream::accept(Arc::clone(socket), port).map_err(Closed::Tls)?,
+    };
+    socket.set_read_timeout(HANDSHAKE_TIMEOUT)?;
+    socket.set_write_timeout(HANDSHAKE_TIMEOUT)?;
+    let mut reader = FrameReader::new(&stream);
+    reader.limit(HELLO_BYTES_MAX);
+    let began_ms = shared.sink.now_ms();
+    await_frame(shared, &mut reader, Some(began_ms), HELLO_MS_MAX)?;
+    let hello = Hello::decode(reader.next_frame()?)?;
+    let local = shared.who.load_full();
+    let (refusal, turn) = admit(shared, local.as_deref(), hello.as_ref());
+    let mut bytes = Vec::new();
+    let admitted = hello.as_ref().filter(|_| refusal.is_none());
+    let admitted = admitted.filter(|hello| hello.purpose.is_a_members());
+    let reply = HelloReply {
+        refusal,
+        member: local.as_ref().map_or(0, |local| local.member),
+        epoch: local.as_ref().map_or(0, |local| local.epoch),
+        life: local
+            .as_ref()
+            .zip(admitted)
+            .map(|(local, hello)| local.life.told_to(hello.from)),
+    };
+    reply.put(&mut bytes);
+    let mut writer = &stream;
+    writer.write_all(&bytes)?;
+    let (hello, local) = match (refusal, hello, local) {
+        (None, Some(hello), Some(local)) => (hello, local),
+        (refusal, ..) => return Err(Closed::Refused(refusal.unwrap_or(HelloRefusal::NotReady))),
+    };
+    reader.limit(FRAME_BYTES_MAX);
+    if hello.purpose.is_a_members()
+        && let Some(open) = shared.open.lock().get_mut(&number)
+    {
+        open.admitted = true;
+    }
+    match hello.purpose {
+        Purpose::Confirm => Ok(()),
+        Purpose::Query => {
+            let mut bytes = Vec::new();
+            let encoded = shared.sink.membership().ok_or(Closed::Stopping)?;
+            put_membership(&encoded, &mut bytes);
+            writer.write_all(&bytes)?;
+            Ok(())
+        }
+        Purpose::Snapshot => {
+            expect_silence(&**socket)?;
+            if let Some(open) = shared.open.lock().get_mut(&number) {
+                open.snapshot_from = hello.from;
+            }
+            if let Some(turn) = turn {
+                let ends = (local.member, hello.from);
+                transfer::receive(&*shared.sink, ends, turn, &mut reader, &stream);
+            }
+            Ok(())
+        }
+        Purpose::Messages => {
+            replace(shared, number, hello.from);
+            shared.sink.connected(hello.from, &hello.peer_urls);
+            let link = shared.links.lock().get(&hello.from).cloned();
+            if let Some(link) = link {
+                link.called(address.ip(), hello.life);
+            }
+            socket.set_read_timeout(FRAME_LOOK)?;
+            receive(shared, &local, hello.from, &mut reader)
+        }
+    }
+}
+
+/// Room taken by a frame that has not ended; dropping it gives the room back.
+struct Unfinished<'a> {
+    all: &'a AtomicUsize,
+    bytes: usize,
+}
+
+impl Unfinished<'_> {
+    /// Takes room for so many bytes in all; returns whether there is any.
+    fn grow_to(&mut self, bytes: usize) -> bool {
+        let more = bytes.saturating_sub(self.bytes);
+        self.bytes += more;
+        self.all.fetch_add(more, Ordering::Relaxed) + more <= UNFINISHED_BYTES_MAX
+    }
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Waits until a whole frame is there. Between two frames a connection may be silent for as long as
+/// it likes; a frame that has begun must end in time. `began_ms`: when the caller was due to begin.
+fn await_frame(
+    shared: &Shared,
+    reader: &mut FrameReader<&PeerStream>,
+    mut began_ms: Option<u64>,
+    ms_max: u64,
+) -> Result<(), Closed> {
+    let mut room = Unfinished {
+        all: &shared.unfinished,
+        bytes: 0,
+    };
+    loop {
+        match reader.advance() {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            // The time to look at the clock.
+            Err(FrameError::Io(error)) if is_timeout(&error) => {}
+            Err(other) => return Err(other.into()),
+        }
+        let bytes = reader.unfinished_bytes();
+        if !room.grow_to(bytes) {
+            return Err(Closed::NoRoom);
+        }
+        let now_ms = shared.sink.now_ms();
+        if bytes > 0 {
+            began_ms.get_or_insert(now_ms);
+        }
+        if began_ms.is_some_and(|began_ms| began_ms + ms_max <= now_ms) {
+            return Err(Closed::Slow);
+        }
+    }
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
+    )
+}
+
+/// A member has one stream of messages to us: a newer one ends the older.
+fn replace(shared: &Shared, number: u64, peer: u64) {
+    let mut open = shared.open.lock();
+    for (other, open) in open.iter_mut() {
+        if *other == number {
+            open.peer = peer;
+        } else if open.peer == peer {
+            open.stream.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+/// Another snapshot is arriving when a caller brings one. If the caller leads, the other one ends,
+/// and the caller tries again: whoever led before may hang in the midst of it (D5).
+fn make_way(shared: &Shared, caller: u64) {
+    if !shared.sink.leads(caller) {
+        return;
+    }
+    for open in shared.open.lock().values() {
+        if open.snapshot_from != 0 && open.snapshot_from != caller {
+            open.stream.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+/// Whether a caller may stay; one that brings a snapshot needs a turn.
+fn admit(
+    shared: &Shared,
+    local: Option<&Local>,
+    hello: Option<&Hello>,
+) -> (Option<HelloRefusal>, Option<SnapshotTurn>) {
+    let brings_snapshot = hello.is_some_and(|hello| hello.purpose == Purpose::Snapshot);
+    match refusal(shared, local, hello) {
+        None if brings_snapshot => match SnapshotTurn::take(&shared.receiving) {
+            Some(turn) => (None, Some(turn)),
+            None => {
+                make_way(shared, hello.map_or(0, |hello| hello.from));
+                (Some(HelloRefusal::Busy), None)
+            }
+        },
+        refusal => (refusal, None),
+    }
+}
+
+fn refusal(shared: &Shared, local: Option<&Local>, hello: Option<&Hello>) -> Option<HelloRefusal> {
+    let Some(hello) = hello else {
+        return Some(HelloRefusal::Version);
+    };
+    if shared.stopping.load(Ordering::Acquire) {
+        return Some(HelloRefusal::NotReady);
+    }
+    let Some(local) = local else {
+        return Some(HelloRefusal::NotReady);
+    };
+    if hello.purpose == Purpose::Query {
+        return None;
+    }
+    if hello.cluster_uuid != local.cluster_uuid {
+        return Some(HelloRefusal::OtherCluster);
+    }
+    if hello.to != local.member || hello.from == local.member || hello.from == 0 {
+        return Some(HelloRefusal::OtherMember);
+    }
+    if hello.epoch != local.epoch {
+        return Some(HelloRefusal::OtherEpoch);
+    }
+    if let Some(seen) = hello.seen
+        && local.life.is_outlived_by(hello.from, &seen)
+    {
+        // Whoever says so: only this directory can have made the seal.
+        let why = HelloRefusal::Stale(seen);
+        shared.sink.refused(local.member, hello.from, why);
+        return Some(HelloRefusal::NotReady);
+    }
+    if hello.purpose == Purpose::Confirm {
+        let ours = introduction::is_ours(local, hello);
+        return (!ours).then_some(HelloRefusal::Unconfirmed);
+    }
+    let sink = &*shared.sink;
+    match sink.admit(local.member, hello.from, hello.life, false) {
+        Err(HelloRefusal::Unconfirmed)
+            if introduction::is_confirmed(local, &shared.links, sink, hello) =>
+        {
+            sink.admit(local.member, hello.from, hello.life, true).err()
+        }
+        other => other.err(),
+    }
+}
+
+fn receive(
+    shared: &Shared,
+    local: &Local,
+    from: u64,
+    reader: &mut FrameReader<&PeerStream>,
+) -> Result<(), Closed> {
+    let counters = shared.sink.counters(local.member, from);
+    let ended = receive_batches(shared, local, from, reader, &counters);
+    if !matches!(
+        ended,
+        Err(Closed::Frame(FrameError::Closed) | Closed::Stopping)
+    ) {
+        counters.received_failures.inc();
+    }
+    ended
+}
+
+fn receive_batches(
+    shared: &Shared,
+    local: &Local,
+    from: u64,
+    reader: &mut FrameReader<&PeerStream>,
+    counters: &PeerMetrics,
+) -> Result<(), Closed> {
+    loop {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        await_frame(shared, reader, None, FRAME_MS_MAX)?;
+        loop {
+            let frame = reader.next_frame()?;
+            bytes += HEADER_BYTES + frame.len();
+            let message = PeerMessage::decode(frame)?;
+            if let PeerMessage::Raft(envelope) = &message {
+                if envelope.from.0 != from {
+                    return Err(Closed::Impostor {
+                        found: envelope.from.0,
+                        expected: from,
+                    });
+                }
+                if envelope.to.0 != local.member {
+                    return Err(Closed::Misdelivered(envelope.to.0));
+                }
+            }
+            batch.push(message);
+            if batch.len() >= BATCH_MAX || bytes >= BATCH_BYTES_MAX || !reader.has_frame() {
+                break;
+            }
+        }
+        if shared.stopping.load(Ordering::Acquire) {
+            return Err(Closed::Stopping);
+        }
+        counters.received_bytes.inc_by(bytes as u64);
+        shared.sink.deliver(from, batch, bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn f14_frames_that_have_not_ended_share_one_room() {
+        let all = AtomicUsize::new(0);
+        let room = || Unfinished {
+            all: &all,
+            bytes: 0,
+        };
+        let (mut one, mut other) = (room(), room());
+        assert!(one.grow_to(1 << 20) && one.grow_to(UNFINISHED_BYTES_MAX));
+        assert!(!other.grow_to(1));
+        drop((one, other));
+        assert!(room().grow_to(UNFINISHED_BYTES_MAX), "it comes back");
+    }
+}

@@ -1,0 +1,346 @@
+//! The outgoing half of a peer: one connection that we dial, and a bounded backlog.
+//!
+//! The owner of the replica writes straight into the socket when that would not block; whatever
+//! does not fit waits in the backlog for the link's own thread, which also dials. A backlog beyond
+//! its bound costs the connection, never the replica's time: Raft repeats what matters.
+//! With TLS everything goes through the backlog: the link's own thread encrypts.
+//! Assumes that a chunk holds whole frames. Must not know: what the frames say.
+
+use super::dialer::{ConnectError, handshake};
+use super::hello::{Hello, Purpose};
+use super::stream::PeerStream;
+use super::{Local, Sink};
+use crate::metrics::PeerMetrics;
+use crate::peer::HelloRefusal;
+use crate::tls::Side;
+use quorate_base::env::Socket;
+use quorate_base::env::locks::{Condvar, Mutex};
+use quorate_base::env::threads::spawn;
+use quorate_base::incarnation::PeerLife;
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::net::{IpAddr, Shutdown};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Bytes that wait for a slow connection.
+pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
+/// Bytes kept for a peer while there is no connection. It is what was said last and nothing before:
+/// a peer that is back would answer every heartbeat of its absence.
+pub const BACKLOG_DISCONNECTED_BYTES_MAX: usize = 256 << 10;
+/// Bytes of the backlog that are put together for one write.
+const PIECE_BYTES_MAX: usize = 256 << 10;
+/// Longest time a blocking write may take before the connection is given up.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Wait before the second attempt; doubles up to the maximum.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+struct State {
+    urls: Vec<String>,
+    stream: Option<Arc<dyn Socket>>,
+    life: Option<PeerLife>,
+    /// Where the peer has called from and in which life, until that has been tried.
+    caller: Option<(IpAddr, PeerLife)>,
+    /// Bytes must be encrypted, which the link's thread does.
+    secure: bool,
+    backlog: VecDeque<Vec<u8>>,
+    backlog_bytes: usize,
+    /// The link's thread is writing: nobody else may.
+    writing: bool,
+    closed: bool,
+}
+
+pub(super) struct Link {
+    peer: u64,
+    local: Arc<Local>,
+    sink: Arc<dyn Sink>,
+    counters: PeerMetrics,
+    state: Mutex<State>,
+    wake: Condvar,
+    connected: AtomicBool,
+    since_ms: AtomicU64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sent {
+    /// Written, or waiting for a live connection.
+    Accepted,
+    /// There is no connection. Not a byte has left; bytes that need not connect may leave later.
+    Disconnected,
+}
+
+impl Link {
+    pub(super) fn start(
+        peer: u64,
+        urls: Vec<String>,
+        local: Arc<Local>,
+        sink: Arc<dyn Sink>,
+    ) -> io::Result<Arc<Self>> {
+        let state = State {
+            urls,
+            stream: None,
+            life: None,
+            caller: None,
+            secure: false,
+            backlog: VecDeque::new(),
+            backlog_bytes: 0,
+            writing: false,
+            closed: false,
+        };
+        let counters = sink.counters(local.member, peer);
+        let link = Arc::new(Self {
+            counters,
+            peer,
+            local,
+            sink,
+            state: Mutex::new(state),
+            wake: Condvar::new(),
+            connected: AtomicBool::new(false),
+            since_ms: AtomicU64::new(0),
+        });
+        let thread = Arc::clone(&link);
+        spawn(&format!("peer-{peer:x}"), move || thread.run()).map(|_| link)
+    }
+
+    pub(super) fn connected_since_ms(&self) -> Option<u64> {
+        self.connected
+            .load(Ordering::Acquire)
+            .then(|| self.since_ms.load(Ordering::Acquire))
+    }
+
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.state.lock().urls.clone()
+    }
+
+    /// Replaces the addresses; the next dial uses them.
+    pub(super) fn set_urls(&self, urls: &[String]) {
+        let mut state = self.state.lock();
+        if !urls.is_empty() && state.urls != urls {
+            state.urls = urls.to_vec();
+            self.wake.notify_one();
+        }
+    }
+
+    /// The peer has called us from `from`, in this life. A connection to an earlier life leads to a
+    /// process that is gone, even if the network never says so; and where the peer is now, it
+    /// knows before the resolver does.
+    pub(super) fn called(&self, from: IpAddr, life: PeerLife) {
+        let mut state = self.state.lock();
+        if state.stream.is_none() {
+            state.caller = Some((from, life));
+            self.wake.notify_one();
+        } else if state.life != Some(life) {
+            state.caller = Some((from, life));
+            self.drop_stream(&mut state);
+        }
+    }
+
+    /// Sends whole frames without ever blocking. `must_connect`: without a connection they are
+    /// not kept, so that the caller knows they did not leave.
+    pub(super) fn send(&self, mut frames: Vec<u8>, must_connect: bool) -> Sent {
+        let mut state = self.state.lock();
+        let Some(stream) = state.stream.clone() else {
+            self.counters.sent_failures.inc();
+            if !must_connect {
+                keep(&mut state, frames);
+            }
+            return Sent::Disconnected;
+        };
+        if state.secure || state.writing || !state.backlog.is_empty() {
+            if state.backlog_bytes + frames.len() > BACKLOG_BYTES_MAX {
+                // The oldest chunk may begin within a frame, so nothing can be left out of the
+                // stream. A peer this far behind starts afresh.
+                self.counters.sent_failures.inc();
+                self.drop_stream(&mut state);
+                return Sent::Disconnected;
+            }
+            state.backlog_bytes += frames.len();
+            state.backlog.push_back(frames);
+            if !state.writing {
+                state.writing = true;
+                self.wake.notify_one();
+            }
+            return Sent::Accepted;
+        }
+        let Ok(written) = stream.write_now(&frames) else {
+            self.counters.sent_failures.inc();
+            self.drop_stream(&mut state);
+            return Sent::Disconnected;
+        };
+        self.counters.sent_bytes.inc_by(written as u64);
+        if written < frames.len() {
+            // The first chunk of the backlog now begins within a frame: the link's thread finishes
+            // it before anything else may be written.
+            frames.drain(..written);
+            state.backlog_bytes += frames.len();
+            state.backlog.push_back(frames);
+            state.writing = true;
+            self.wake.notify_one();
+        }
+        Sent::Accepted
+    }
+
+    pub(super) fn close(&self) {
+        let mut state = self.state.lock();
+        state.closed = true;
+        self.drop_stream(&mut state);
+    }
+
+    fn drop_stream(&self, state: &mut State) {
+        if let Some(stream) = state.stream.take() {
+            stream.shutdown(Shutdown::Both);
+        }
+        // What is left may begin within a frame.
+        state.backlog.clear();
+        state.backlog_bytes = 0;
+        state.writing = false;
+        self.connected.store(false, Ordering::Release);
+        self.wake.notify_one();
+    }
+
+    fn run(&self) {
+        let mut backoff = BACKOFF_MIN;
+        let mut complained = None;
+        while let Some((urls, caller)) = self.target() {
+            match self.connect(&urls, caller) {
+                Ok((stream, life)) => {
+                    tracing::info!(peer = %format_args!("{:x}", self.peer), "connected to peer");
+                    backoff = BACKOFF_MIN;
+                    complained = None;
+                    self.counters.active.set(1);
+                    self.serve(&stream, life);
+                    self.counters.active.set(0);
+                    self.counters.disconnected.inc();
+                }
+                Err(failure) => {
+                    if let ConnectError::Refused(refusal) = failure {
+                        self.sink.refused(self.local.member, self.peer, refusal);
+                    }
+                    if let (ConnectError::Tls(failure), Some(port)) =
+                        (&failure, &self.local.dialer.tls)
+                    {
+                        port.count(Side::Dial, failure.reason);
+                    }
+                    // Once per kind of failure: a peer may be away for days.
+                    let text = failure.to_string();
+                    if complained.as_ref() != Some(&text) {
+                        let peer = format_args!("{:x}", self.peer);
+                        tracing::warn!(%peer, ?urls, reason = %text, "cannot connect to peer");
+                        complained = Some(text);
+                    }
+                    let mut state = self.state.lock();
+                    if !state.closed && state.caller.is_none() {
+                        self.wake.wait_for(&mut state, backoff);
+                    }
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                }
+            }
+        }
+    }
+
+    /// What to dial next; `None` when the link is closed.
+    fn target(&self) -> Option<(Vec<String>, Option<IpAddr>)> {
+        let mut state = self.state.lock();
+        let caller = state.caller.take().map(|(from, _)| from);
+        (!state.closed).then(|| (state.urls.clone(), caller))
+    }
+
+    fn connect(
+        &self,
+        urls: &[String],
+        caller: Option<IpAddr>,
+    ) -> Result<(PeerStream, PeerLife), ConnectError> {
+        let stream = self.local.dialer.dial(urls, caller)?;
+        let hello = Hello {
+            seen: self.sink.seen(self.peer),
+            ..self.local.hello(self.peer, Purpose::Messages)
+        };
+        let reply = handshake(&stream, &hello)?;
+        if reply.member != self.peer {
+            return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
+        }
+        let life = reply.life.ok_or(ConnectError::Protocol(
+            "it accepts us and does not say which life of the member it is".to_owned(),
+        ))?;
+        self.sink
+            .admit(self.local.member, self.peer, life, true)
+            .map_err(ConnectError::RefusedHere)?;
+        stream
+            .socket()
+            .set_write_timeout(WRITE_TIMEOUT)
+            .map_err(ConnectError::Io)?;
+        Ok((stream, life))
+    }
+
+    /// Writes the backlog whenever there is one, until the connection is lost.
+    fn serve(&self, stream: &PeerStream, life: PeerLife) {
+        let mut state = self.state.lock();
+        let called_since = state.caller.is_some_and(|(_, called)| called != life);
+        if state.closed || called_since {
+            // Another life called while we shook hands with this one: dial where it is.
+            return;
+        }
+        state.stream = Some(stream.shared_socket());
+        state.life = Some(life);
+        state.caller = None;
+        state.secure = stream.is_secure();
+        self.since_ms.store(self.sink.now_ms(), Ordering::Release);
+        self.connected.store(true, Ordering::Release);
+        loop {
+            if state.backlog.is_empty() {
+                state.writing = false;
+                if state.stream.is_none() {
+                    return;
+                }
+                self.wake.wait(&mut state);
+                continue;
+            }
+            state.writing = true;
+            let piece = next_piece(&mut state);
+            drop(state);
+            let mut writer = stream;
+            let written = writer.write_all(&piece);
+            if written.is_ok() {
+                self.counters.sent_bytes.inc_by(piece.len() as u64);
+            } else {
+                self.counters.sent_failures.inc();
+            }
+            state = self.state.lock();
+            if written.is_err() || state.stream.is_none() {
+                self.drop_stream(&mut state);
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// What to write next. Small chunks go together: that makes few writes, and few records of TLS.
+fn next_piece(state: &mut State) -> Vec<u8> {
+    let mut piece = state.backlog.pop_front().unwrap_or_default();
+    while let Some(next) = state.backlog.front()
+        && piece.len() + next.len() <= PIECE_BYTES_MAX
+    {
+        piece.extend_from_slice(next);
+        state.backlog.pop_front();
+    }
+    state.backlog_bytes -= piece.len();
+    piece
+}
+
+/// Keeps whole frames for the next connection, in place of earlier ones.
+fn keep(state: &mut State, frames: Vec<u8>) {
+    state.backlog.clear();
+    state.backlog_bytes = 0;
+    if frames.len() <= BACKLOG_DISCONNECTED_BYTES_MAX {
+        state.backlog_bytes = frames.len();
+        state.backlog.push_back(frames);
+    }
+}

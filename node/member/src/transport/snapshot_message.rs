@@ -1,0 +1,58 @@
+//! What is said on a connection that carries a snapshot.
+//!
+//! Must not know: what a chunk holds.
+
+use super::frame::{FRAME_ITEMS_MAX, put_frame};
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use quorate_raft::{LogIndex, SnapshotMeta, Term};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotMessage {
+    Offer {
+        /// The leader's term; a transfer of an older term is refused (D5).
+        term: Term,
+        meta: SnapshotMeta,
+        /// The state machine's own description of the snapshot; opaque here.
+        manifest: Arc<[u8]>,
+    },
+    /// The receiver lists the chunks it lacks, as (first, count); an empty list ends the sending.
+    Wanted {
+        /// Ranges of chunk numbers, ascending.
+        ranges: Vec<(u32, u32)>,
+    },
+    /// The receiver reads what it has, or installs: its answer comes later. Said again and again,
+    /// for a silent connection is given up.
+    Wait,
+    Chunk {
+        snapshot: u64,
+        number: u32,
+        bytes: Arc<[u8]>,
+    },
+    /// From the sender: all that was wanted has been sent. From the receiver: installed up to
+    /// `last`; 0 when it was refused.
+    End { last: LogIndex },
+}
+
+/// Most ranges in one [`SnapshotMessage::Wanted`]; the rest is wanted next time.
+pub const WANTED_RANGES_MAX: usize = 4096;
+
+codec! {
+    enum SnapshotMessage {
+        11 = Offer { term, meta, manifest },
+        12 = Wanted { ranges },
+        13 = Chunk { snapshot, number, bytes },
+        14 = End { last },
+        15 = Wait,
+    }
+}
+
+impl SnapshotMessage {
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_frame(out, |to| self.write(to));
+    }
+
+    pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        Reader::new(frame, FRAME_ITEMS_MAX).read_all()
+    }
+}

@@ -1,0 +1,244 @@
+//! A connection to a peer: a socket, with TLS around it where the peer port has that.
+//!
+//! One thread reads and writes; others may only shut the socket down. Reading and writing go
+//! through a shared reference, as with a plain socket.
+//! Must not know: frames.
+
+use crate::tls::{Port, Side};
+use quorate_api::tls::reason::{explain, explain_io, tls_error};
+use quorate_api::tls::{HandshakeFailure, Reason};
+use quorate_base::env::Socket;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, Connection, ServerConnection};
+use std::cell::RefCell;
+use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::net::Shutdown;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest time for a whole handshake.
+const HANDSHAKE_MS_MAX: u64 = 5_000;
+/// How long a refused caller may take to hear why.
+const FAREWELL: Duration = Duration::from_millis(200);
+/// Reads of what a refused caller still sends, so that he can hear why.
+const FAREWELL_READS_MAX: usize = 8;
+/// Encrypted bytes asked from the socket at once: some records.
+const READ_BYTES: usize = 64 << 10;
+/// Bytes encrypted before they are written.
+const WRITE_BYTES: usize = 256 << 10;
+
+pub struct PeerStream {
+    socket: Arc<dyn Socket>,
+    session: Option<RefCell<Session>>,
+}
+
+struct Session {
+    tls: Connection,
+    inbound: BufReader<Inbound>,
+}
+
+struct Inbound(Arc<dyn Socket>);
+
+impl Read for Inbound {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buf)
+    }
+}
+
+impl PeerStream {
+    pub(super) fn plain(socket: Arc<dyn Socket>) -> Self {
+        Self {
+            socket,
+            session: None,
+        }
+    }
+
+    /// The answering side of a handshake. Ends within some seconds whatever the caller does.
+    ///
+    /// # Errors
+    /// Why it failed; the caller has been told, and the failure is counted.
+    pub(super) fn accept(socket: Arc<dyn Socket>, port: &Port) -> Result<Self, HandshakeFailure> {
+        let tls = ServerConnection::new(port.server()).map_err(|error| explain(&error))?;
+        Self::shake_hands(socket, Connection::Server(tls), port).inspect(|_| {
+            port.succeeded(Side::Accept);
+        })
+    }
+
+    /// The calling side of a handshake with `host`, which the certificate must be issued for.
+    ///
+    /// # Errors
+    /// Why it failed.
+    pub(super) fn dial(
+        socket: Arc<dyn Socket>,
+        host: &str,
+        port: &Port,
+    ) -> Result<Self, HandshakeFailure> {
+        let broken = |text: String| HandshakeFailure::new(Reason::Protocol, text);
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| broken(format!("{host:?} is neither a DNS name nor an address")))?;
+        let config = port
+            .client()
+            .ok_or_else(|| broken("no CA is trusted on the peer port".to_owned()))?;
+        let tls = ClientConnection::new(config, name).map_err(|error| explain(&error))?;
+        Self::shake_hands(socket, Connection::Client(tls), port).inspect(|_| {
+            port.succeeded(Side::Dial);
+        })
+    }
+
+    fn shake_hands(
+        socket: Arc<dyn Socket>,
+        mut tls: Connection,
+        port: &Port,
+    ) -> Result<Self, HandshakeFailure> {
+        tls.set_buffer_limit(Some(WRITE_BYTES));
+        let mut session = Session {
+            tls,
+            inbound: BufReader::with_capacity(READ_BYTES, Inbound(Arc::clone(&socket))),
+        };
+        let until_ms = port.now_ms() + HANDSHAKE_MS_MAX;
+        while session.tls.is_handshaking() {
+            // Every byte that drips in shortens the time for the next.
+            let left = Duration::from_millis(until_ms.saturating_sub(port.now_ms()));
+            let step = if left.is_zero() {
+                Err(io::ErrorKind::TimedOut.into())
+            } else {
+                socket
+                    .set_read_timeout(left)
+                    .and_then(|()| socket.set_write_timeout(left))
+                    .and_then(|()| session.step(&*socket))
+            };
+            if let Err(error) = step {
+                let failure = explain_io(&error);
+                session.close_gracefully(&*socket);
+                return Err(failure);
+            }
+        }
+        session
+            .flush(&*socket)
+            .map_err(|error| explain_io(&error))?;
+        Ok(Self {
+            socket,
+            session: Some(RefCell::new(session)),
+        })
+    }
+
+    pub fn socket(&self) -> &dyn Socket {
+        &*self.socket
+    }
+
+    pub(super) fn shared_socket(&self) -> Arc<dyn Socket> {
+        Arc::clone(&self.socket)
+    }
+
+    /// Whether bytes must go through this stream: written into the socket they would be garbage.
+    pub(super) fn is_secure(&self) -> bool {
+        self.session.is_some()
+    }
+}
+
+impl Session {
+    /// Writes what is due, then reads once.
+    fn step(&mut self, socket: &dyn Socket) -> io::Result<()> {
+        self.flush(socket)?;
+        if self.tls.is_handshaking() {
+            self.receive(socket)?;
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, socket: &dyn Socket) -> io::Result<()> {
+        loop {
+            match self.tls.read_tls(&mut self.inbound) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(_) => break,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if let Err(error) = self.tls.process_new_packets() {
+            // The alert says why; whether it arrives is another matter.
+            let _ = self.flush(socket);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, mut socket: &dyn Socket) -> io::Result<()> {
+        while self.tls.wants_write() {
+            match self.tls.write_tls(&mut socket) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(_) => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Closing with bytes unread would reset the connection, and the caller might lose the alert.
+    fn close_gracefully(&mut self, socket: &dyn Socket) {
+        let _ = self.flush(socket);
+        socket.shutdown(Shutdown::Write);
+        if socket.set_read_timeout(FAREWELL).is_err() {
+            return;
+        }
+        let mut buffer = [0; 4096];
+        for _ in 0..FAREWELL_READS_MAX {
+            if !matches!(socket.read(&mut buffer), Ok(1..)) {
+                return;
+            }
+        }
+    }
+
+    fn read(&mut self, socket: &dyn Socket, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.tls.reader().read(buf) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                other => return other,
+            }
+            // Answers to key updates and the like.
+            self.flush(socket)?;
+            if self.inbound.buffer().is_empty() && self.inbound.fill_buf()?.is_empty() {
+                // Frames carry their length: an end that was forged is found there.
+                return Ok(0);
+            }
+            self.receive(socket)?;
+        }
+    }
+
+    fn write(&mut self, socket: &dyn Socket, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.tls.writer().write(bytes)?;
+        self.flush(socket)?;
+        Ok(written)
+    }
+}
+
+impl Read for &PeerStream {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        match &self.session {
+            None => self.socket.read(buf),
+            Some(session) => session.borrow_mut().read(&*self.socket, buf),
+        }
+    }
+}
+
+impl Write for &PeerStream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &self.session {
+            None => self.socket.write(bytes),
+            Some(session) => session.borrow_mut().write(&*self.socket, bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match &self.session {
+            None => Ok(()),
+            Some(session) => session.borrow_mut().flush(&*self.socket),
+        }
+    }
+}
+
+/// What an error of the connection tells about TLS, when it tells anything.
+pub(super) fn failure_within(error: &io::Error) -> Option<HandshakeFailure> {
+    tls_error(error).map(explain)
+}

@@ -1,0 +1,418 @@
+//! The peer protocol between two nodes on loopback.
+
+use crate::peer::{HelloRefusal, PeerMessage};
+mod callers;
+mod codec;
+mod limits;
+mod secure;
+mod strangers;
+
+use super::*;
+use crate::metrics::Metrics;
+use crate::tls::Port;
+use codec::every_message;
+use parking_lot::{Condvar, Mutex};
+use proptest::prelude::*;
+use quorate_base::env::Network;
+use quorate_base::env::real::RealNetwork;
+use quorate_raft::{Envelope, MemberId, Message, SnapshotMeta, Term};
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Records what arrives; admits everybody but the refused, or only whom it has met.
+#[derive(Default)]
+struct Recorder {
+    metrics: Metrics,
+    state: Mutex<Recorded>,
+    changed: Condvar,
+    now_ms: AtomicU64,
+}
+
+#[derive(Default)]
+struct Recorded {
+    delivered: Vec<(u64, PeerMessage)>,
+    refusals: Vec<(u64, HelloRefusal)>,
+    stale: Option<u64>,
+    arriving: Option<(u64, SnapshotTurn)>,
+    /// Set: the life of each peer that was met.
+    met: Option<BTreeMap<u64, PeerLife>>,
+    /// Whom this node vouches for.
+    members: BTreeMap<u64, Vec<String>>,
+}
+
+const SEEN: PeerStart = PeerStart {
+    incarnation: 9,
+    boot_nonce: 1,
+    seal: [3; 16],
+};
+
+impl Recorder {
+    fn wait_for(&self, what: &str, done: impl Fn(&Recorded) -> bool) {
+        let mut state = self.state.lock();
+        let mut patience = 100;
+        while !done(&state) {
+            self.changed
+                .wait_for(&mut state, Duration::from_millis(100));
+            patience -= 1;
+            assert!(patience > 0, "{what} did not happen within 10 s");
+        }
+    }
+}
+
+impl Sink for Recorder {
+    fn counters(&self, local: u64, peer: u64) -> PeerMetrics {
+        self.metrics.network.peer(local, peer)
+    }
+
+    fn deliver(&self, from: u64, messages: Vec<PeerMessage>, _: usize) {
+        let mut state = self.state.lock();
+        state
+            .delivered
+            .extend(messages.into_iter().map(|message| (from, message)));
+        self.changed.notify_all();
+    }
+
+    fn admit(&self, _: u64, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal> {
+        let mut state = self.state.lock();
+        if state.stale == Some(peer) {
+            return Err(HelloRefusal::Stale(SEEN));
+        }
+        let Some(met) = &mut state.met else {
+            return Ok(());
+        };
+        match met.get(&peer) {
+            Some(met) if *met == life => Ok(()),
+            Some(_) => Err(HelloRefusal::OtherDirectory),
+            None if known => {
+                met.insert(peer, life);
+                Ok(())
+            }
+            None => Err(HelloRefusal::Unconfirmed),
+        }
+    }
+
+    fn leads(&self, _: u64) -> bool {
+        false
+    }
+
+    fn seen(&self, _: u64) -> Option<PeerStart> {
+        None
+    }
+
+    fn urls_in(&self, membership: &[u8], peer: u64) -> Option<Vec<String>> {
+        assert_eq!(membership, b"members");
+        self.state.lock().members.get(&peer).cloned()
+    }
+
+    fn refused(&self, _: u64, by: u64, why: HelloRefusal) {
+        self.state.lock().refusals.push((by, why));
+        self.changed.notify_all();
+    }
+
+    fn connected(&self, _: u64, _: &[String]) {}
+
+    fn membership(&self) -> Option<Vec<u8>> {
+        Some(b"members".to_vec())
+    }
+
+    fn begin_snapshot(
+        &self,
+        from: u64,
+        _: SnapshotOffer,
+        turn: SnapshotTurn,
+        _: Beat<'_>,
+    ) -> Result<Box<dyn IncomingSnapshot>, TransferError> {
+        self.state.lock().arriving = Some((from, turn));
+        self.changed.notify_all();
+        Err(TransferError::Protocol("only its turn is of interest"))
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms.load(Ordering::Relaxed)
+    }
+}
+
+/// Asks whoever is there for the membership.
+fn ask(url: &str, tls: Option<&Arc<Port>>) -> Result<(Vec<u8>, u64), ConnectError> {
+    query_membership(&Dialer::real(tls.cloned()), &[url.to_owned()])
+}
+
+struct Peer {
+    transport: Transport,
+    recorder: Arc<Recorder>,
+    address: SocketAddr,
+    tls: Option<Arc<crate::tls::Port>>,
+}
+
+impl Peer {
+    fn start() -> Self {
+        Self::start_with(None)
+    }
+
+    fn start_with(tls: Option<Arc<crate::tls::Port>>) -> Self {
+        let listener = RealNetwork.listen(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let recorder = Arc::new(Recorder::default());
+        let sink: Arc<dyn Sink> = recorder.clone();
+        let port = PeerPort {
+            listeners: vec![listener],
+            dialer: Dialer::real(tls.clone()),
+        };
+        let transport = Transport::start(port, sink).unwrap();
+        Self {
+            transport,
+            recorder,
+            address,
+            tls,
+        }
+    }
+
+    fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
+    }
+
+    fn identify(&mut self, member: u64, uuid: u8) {
+        self.identify_as(member, uuid, member);
+    }
+
+    fn identify_as(&mut self, member: u64, uuid: u8, boot_nonce: u64) {
+        self.identify_in(1, member, uuid, boot_nonce);
+    }
+
+    fn identify_in(&mut self, epoch: u64, member: u64, uuid: u8, boot_nonce: u64) {
+        let local = self.local(epoch, member, uuid, boot_nonce);
+        self.transport.identify(Some(local));
+    }
+
+    fn local(&self, epoch: u64, member: u64, uuid: u8, boot_nonce: u64) -> Local {
+        Local {
+            cluster_uuid: [uuid; 16],
+            epoch,
+            member,
+            life: OwnLife::new([1; 16], 1, boot_nonce),
+            peer_urls: vec![self.url()],
+            seeds: Vec::new(),
+            dialer: Dialer::real(self.tls.clone()),
+        }
+    }
+
+    fn dial(&mut self, other: &Peer, as_member: u64) {
+        let peers = BTreeMap::from([(as_member, vec![other.url()])]);
+        self.transport.set_peers(&peers).unwrap();
+    }
+
+    fn send(&self, to: u64, message: &PeerMessage) -> Sent {
+        let mut frames = Vec::new();
+        message.put(&mut frames);
+        self.transport.send(to, frames, message.is_sent_once())
+    }
+}
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        self.transport.stop();
+    }
+}
+
+#[test]
+fn what_must_arrive_once_or_not_at_all_is_not_kept_for_a_later_connection() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    a.dial(&b, 2);
+    let once: Vec<PeerMessage> = every_message()
+        .into_iter()
+        .filter(PeerMessage::is_sent_once)
+        .collect();
+    for message in &once {
+        // Whoever hears this may send it again, to another leader as well.
+        assert_eq!(a.send(2, message), Sent::Disconnected);
+    }
+    let ping = PeerMessage::Ping { sent_ns: 1 };
+    a.send(2, &ping);
+    b.identify(2, 7);
+    b.recorder
+        .wait_for("delivery", |seen| !seen.delivered.is_empty());
+    assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
+    assert_eq!(once.len(), 5, "a forward and every call");
+}
+
+#[test]
+fn messages_said_before_the_connection_arrive_once_it_stands() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    a.dial(&b, 2);
+    a.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    b.identify(2, 7);
+    b.recorder
+        .wait_for("delivery", |seen| !seen.delivered.is_empty());
+    assert_eq!(a.send(2, &PeerMessage::Ping { sent_ns: 2 }), Sent::Accepted);
+    b.recorder
+        .wait_for("delivery", |seen| seen.delivered.len() == 2);
+    let expected = [1, 2].map(|sent_ns| (1, PeerMessage::Ping { sent_ns }));
+    assert_eq!(b.recorder.state.lock().delivered, expected);
+    assert!(a.transport.connected_since_ms(2).is_some());
+}
+
+#[test]
+fn of_what_was_said_to_a_peer_that_is_away_only_the_last_words_reach_it() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    a.dial(&b, 2);
+    for sent_ns in 1..=100 {
+        let sent = a.send(2, &PeerMessage::Ping { sent_ns });
+        assert_eq!(sent, Sent::Disconnected);
+    }
+    b.identify(2, 7);
+    b.recorder
+        .wait_for("delivery", |seen| !seen.delivered.is_empty());
+    a.send(2, &PeerMessage::Ping { sent_ns: 101 });
+    b.recorder.wait_for("delivery", |seen| {
+        seen.delivered.last() == Some(&(1, PeerMessage::Ping { sent_ns: 101 }))
+    });
+    let expected = [100, 101].map(|sent_ns| (1, PeerMessage::Ping { sent_ns }));
+    assert_eq!(b.recorder.state.lock().delivered, expected);
+}
+
+#[test]
+fn a_large_message_leaves_in_pieces_and_arrives_whole() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    b.identify(2, 7);
+    a.dial(&b, 2);
+    a.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    b.recorder
+        .wait_for("connection", |seen| !seen.delivered.is_empty());
+    let large = PeerMessage::Forward {
+        term: Term(1),
+        commands: vec![(1, vec![9; 20 << 20].into())],
+    };
+    a.send(2, &large);
+    a.send(2, &PeerMessage::Ping { sent_ns: 2 });
+    b.recorder
+        .wait_for("delivery", |seen| seen.delivered.len() == 3);
+    let seen = b.recorder.state.lock();
+    assert_eq!(seen.delivered[1].1, large);
+    assert_eq!(seen.delivered[2].1, PeerMessage::Ping { sent_ns: 2 });
+}
+
+#[test]
+fn strangers_stale_copies_and_misdirected_callers_are_told_so() {
+    use HelloRefusal::{OtherCluster, OtherEpoch, OtherMember, Stale};
+    let cases = [
+        ("another cluster", (1, 2, 8), None, OtherCluster),
+        ("another member", (1, 3, 7), None, OtherMember),
+        ("a later epoch", (2, 2, 7), None, OtherEpoch),
+        ("an earlier epoch", (0, 2, 7), None, OtherEpoch),
+        ("a stale copy", (1, 2, 7), Some(1), Stale(SEEN)),
+    ];
+    for (label, (epoch, member, uuid), stale, expected) in cases {
+        let (mut a, mut b) = (Peer::start(), Peer::start());
+        a.identify(1, 7);
+        b.identify_in(epoch, member, uuid, member);
+        b.recorder.state.lock().stale = stale;
+        a.dial(&b, 2);
+        a.recorder
+            .wait_for(label, |seen| seen.refusals.contains(&(2, expected)));
+        assert!(b.recorder.state.lock().delivered.is_empty(), "{label}");
+    }
+}
+
+#[test]
+fn an_impostor_on_a_good_connection_is_cut_off() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    b.identify(2, 7);
+    a.dial(&b, 2);
+    let forged = PeerMessage::Raft(Envelope {
+        from: MemberId(3),
+        to: MemberId(2),
+        term: Term(9),
+        message: Message::TimeoutNow,
+    });
+    a.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    b.recorder
+        .wait_for("connection", |seen| !seen.delivered.is_empty());
+    a.send(2, &forged);
+    // The connection is closed by b, dialled again by a, and good again.
+    let mut tries = 0u64;
+    while b.recorder.state.lock().delivered.len() == 1 {
+        a.send(2, &PeerMessage::Ping { sent_ns: tries });
+        tries += 1;
+        std::thread::yield_now();
+        assert!(tries < 50_000_000, "no good connection came back");
+    }
+    let seen = b.recorder.state.lock();
+    assert!(
+        seen.delivered
+            .iter()
+            .all(|(_, message)| matches!(message, PeerMessage::Ping { .. }))
+    );
+}
+
+#[test]
+fn garbage_closes_its_connection_and_nothing_else() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    b.identify(2, 7);
+    a.dial(&b, 2);
+    for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 64], &[255; 64]] {
+        let mut stream = TcpStream::connect(b.address).unwrap();
+        stream.write_all(garbage).unwrap();
+        stream
+            .set_read_timeout(Some(Duration::from_secs(10)))
+            .unwrap();
+        let mut rest = Vec::new();
+        let closed = std::io::Read::read_to_end(&mut stream, &mut rest);
+        assert!(closed.is_err() || rest.is_empty(), "answered {rest:?}");
+    }
+    a.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    b.recorder
+        .wait_for("delivery", |seen| !seen.delivered.is_empty());
+}
+
+#[test]
+fn a_node_without_identity_may_ask_for_the_membership() {
+    let mut b = Peer::start();
+    let refused = ask(&b.url(), None).unwrap_err();
+    assert!(
+        matches!(refused, ConnectError::Refused(HelloRefusal::NotReady)),
+        "{refused}"
+    );
+    b.identify(2, 7);
+    let (members, epoch) = ask(&b.url(), None).unwrap();
+    assert_eq!((members.as_slice(), epoch), (&b"members"[..], 1));
+}
+
+#[test]
+fn one_snapshot_arrives_at_a_time_and_its_sender_is_waited_for() {
+    let (mut a, mut b) = (Peer::start(), Peer::start());
+    a.identify(1, 7);
+    b.identify(2, 7);
+    let local = a.transport.who.load_full().unwrap();
+    let connect = || connect_snapshot(&local, 2, &[b.url()]);
+    let stream = connect().unwrap();
+    let offer = SnapshotMessage::Offer {
+        term: Term(1),
+        meta: SnapshotMeta::default(),
+        manifest: Arc::default(),
+    };
+    let mut bytes = Vec::new();
+    offer.put(&mut bytes);
+    (&stream).write_all(&bytes).unwrap();
+    b.recorder
+        .wait_for("the turn", |seen| seen.arriving.is_some());
+    // The connection is gone, and what it brought may still be used.
+    drop(stream);
+    let refused = connect().err();
+    assert!(
+        matches!(refused, Some(ConnectError::Refused(HelloRefusal::Busy))),
+        "{refused:?}"
+    );
+    let (from, turn) = b.recorder.state.lock().arriving.take().unwrap();
+    assert_eq!(from, 1);
+    drop(turn);
+    connect().unwrap();
+}

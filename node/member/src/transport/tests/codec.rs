@@ -1,0 +1,402 @@
+//! The bytes of messages: fixed, cut, with something left over, and hostile.
+
+use super::*;
+use crate::config::{URL_BYTES_MAX, URLS_MAX};
+use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage};
+use quorate_base::caller::{Caller, Identity};
+use quorate_raft::{
+    AppendOutcome, Entry, EntryId, Envelope, LogIndex, MemberId, Membership, Message, Payload,
+    ReadId, SnapshotMeta, Term,
+};
+
+fn id(term: u64, index: u64) -> EntryId {
+    EntryId {
+        term: Term(term),
+        index: LogIndex(index),
+    }
+}
+
+fn membership() -> Membership {
+    Membership {
+        voters: [1, 2, 3].map(MemberId).into(),
+        outgoing: [MemberId(4)].into(),
+        learners: [MemberId(5)].into(),
+        learners_next: [MemberId(4)].into(),
+        leave_context: Arc::from(&b"leave"[..]),
+    }
+}
+
+fn every_raft_message() -> Vec<Message> {
+    let entries = vec![
+        Entry {
+            id: id(2, 7),
+            payload: Payload::Empty,
+        },
+        Entry {
+            id: id(2, 8),
+            payload: Payload::Command(Arc::from(&b"set"[..])),
+        },
+        Entry {
+            id: id(3, 9),
+            payload: Payload::Membership {
+                membership: membership().into(),
+                context: Arc::from(&b"ctx"[..]),
+            },
+        },
+    ];
+    let conflict = AppendOutcome::Conflict {
+        refused: LogIndex(5),
+        hint: id(1, 2),
+    };
+    vec![
+        Message::PreVote { last: id(1, 2) },
+        Message::PreVoteResponse { granted: true },
+        Message::Vote {
+            last: id(1, 2),
+            transfer: true,
+        },
+        Message::VoteResponse { granted: false },
+        Message::Append {
+            prev: id(2, 6),
+            entries,
+            commit: LogIndex(6),
+        },
+        Message::AppendResponse {
+            outcome: AppendOutcome::Matched { last: LogIndex(9) },
+        },
+        Message::AppendResponse { outcome: conflict },
+        Message::AppendResponse {
+            outcome: AppendOutcome::Repairing {
+                hint: id(1, 2),
+                commit: LogIndex(2),
+                needs_snapshot: true,
+            },
+        },
+        Message::Committed { last: id(2, 4) },
+        Message::Heartbeat {
+            commit: LogIndex(4),
+            round: 11,
+        },
+        Message::HeartbeatResponse { round: 11 },
+        Message::ReadIndex { read: ReadId(3) },
+        Message::ReadIndexResponse {
+            read: ReadId(3),
+            floor: Some(LogIndex(8)),
+        },
+        Message::ReadIndexResponse {
+            read: ReadId(3),
+            floor: None,
+        },
+        Message::TimeoutNow,
+    ]
+}
+
+pub(super) fn every_message() -> Vec<PeerMessage> {
+    let mut all: Vec<PeerMessage> = every_raft_message()
+        .into_iter()
+        .map(|message| Envelope {
+            from: MemberId(1),
+            to: MemberId(2),
+            term: Term(3),
+            message,
+        })
+        .map(PeerMessage::Raft)
+        .collect();
+    let urls = vec!["http://a:1".to_owned()];
+    let calls = [
+        MemberChange::Add {
+            id: 7,
+            peer_urls: urls.clone(),
+            learner: true,
+            expected: Some(4),
+        },
+        MemberChange::Promote {
+            id: 7,
+            expected: None,
+        },
+        MemberChange::Remove {
+            id: 7,
+            expected: Some(9),
+        },
+        MemberChange::Update {
+            id: 7,
+            peer_urls: urls,
+        },
+    ];
+    all.extend(calls.map(call));
+    all.extend([
+        PeerMessage::Forward {
+            term: Term(4),
+            commands: vec![(1, Arc::from(&b"x"[..])); 2],
+        },
+        PeerMessage::ForwardRefused {
+            term: Term(4),
+            why: ForwardRefusal::Busy,
+            counters: vec![1, 2],
+        },
+        PeerMessage::CallReply {
+            call: 5,
+            outcome: Ok(LogIndex(6)),
+        },
+        PeerMessage::CallReply {
+            call: 5,
+            outcome: Err(CallRefusal::ConfigChanged(8)),
+        },
+        PeerMessage::Ping { sent_ns: 1 },
+        PeerMessage::Pong { sent_ns: 1 },
+        PeerMessage::HistoryWanted {
+            at_least: LogIndex(3),
+        },
+    ]);
+    all
+}
+
+/// What is in the frame of a message.
+fn bytes_of(message: &PeerMessage) -> Vec<u8> {
+    let mut frame = Vec::new();
+    message.put(&mut frame);
+    FrameReader::new(frame.as_slice())
+        .next_frame()
+        .unwrap()
+        .to_vec()
+}
+
+fn call(change: MemberChange) -> PeerMessage {
+    let caller = Caller {
+        identity: Identity::Certificate("ann".into()),
+        address: Some([10, 0, 0, 1].into()),
+    };
+    let request = MemberRequest { caller, change };
+    PeerMessage::Call { call: 5, request }
+}
+
+#[test]
+fn every_message_survives_the_wire() {
+    for message in every_message() {
+        assert_eq!(PeerMessage::decode(&bytes_of(&message)), Ok(message));
+    }
+}
+
+#[test]
+fn a_message_cut_anywhere_or_with_bytes_left_over_is_refused() {
+    for message in every_message() {
+        let bytes = bytes_of(&message);
+        for len in 0..bytes.len() {
+            assert!(
+                PeerMessage::decode(&bytes[..len]).is_err(),
+                "{message:?} cut at {len}"
+            );
+        }
+        let longer = [&bytes[..], &[0]].concat();
+        assert_eq!(
+            PeerMessage::decode(&longer),
+            Err(DecodeError::Trailing(1)),
+            "{message:?}"
+        );
+    }
+}
+
+#[test]
+fn the_bytes_of_an_append_are_fixed() {
+    let message = PeerMessage::Raft(Envelope {
+        from: MemberId(1),
+        to: MemberId(2),
+        term: Term(3),
+        message: Message::Append {
+            prev: id(2, 6),
+            entries: vec![Entry {
+                id: id(3, 7),
+                payload: Payload::Command(Arc::from(&b"ab"[..])),
+            }],
+            commit: LogIndex(5),
+        },
+    });
+    let mut bytes = Vec::new();
+    message.put(&mut bytes);
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = concat!(
+        "0f000000", // length
+        "aa6a53fd", // checksum
+        "03",       // Raft
+        "010203",   // from, to, term
+        "05",       // append
+        "0206",     // the entry before
+        "05",       // commit
+        "01",       // one entry
+        "0307", "01", // a command
+        "026162",
+    );
+    assert_eq!(hex, expected, "raise PROTOCOL_VERSION");
+}
+
+#[test]
+fn a_membership_larger_than_the_log_can_hold_is_refused() {
+    let mut membership = membership();
+    membership.voters = (10..500).map(MemberId).collect();
+    let message = PeerMessage::Raft(Envelope {
+        from: MemberId(1),
+        to: MemberId(2),
+        term: Term(3),
+        message: Message::Append {
+            prev: id(2, 6),
+            entries: vec![Entry {
+                id: id(3, 7),
+                payload: Payload::Membership {
+                    membership: membership.into(),
+                    context: Arc::from(&b""[..]),
+                },
+            }],
+            commit: LogIndex(5),
+        },
+    });
+    let refused = PeerMessage::decode(&bytes_of(&message));
+    assert!(
+        matches!(refused, Err(DecodeError::TooMany { .. })),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn snapshot_messages_survive_the_wire() {
+    let meta = SnapshotMeta {
+        last: id(3, 9),
+        membership: membership(),
+        membership_index: LogIndex(4),
+    };
+    let messages = [
+        SnapshotMessage::Offer {
+            term: Term(4),
+            meta,
+            manifest: Arc::from(&b"m"[..]),
+        },
+        SnapshotMessage::Wanted {
+            ranges: vec![(0, 5), (9, 1)],
+        },
+        SnapshotMessage::Wait,
+        SnapshotMessage::Chunk {
+            snapshot: 77,
+            number: 1,
+            bytes: Arc::from(&b"abc"[..]),
+        },
+        SnapshotMessage::End { last: LogIndex(9) },
+    ];
+    for message in messages {
+        let mut bytes = Vec::new();
+        message.put(&mut bytes);
+        let mut reader = FrameReader::new(bytes.as_slice());
+        let frame = reader.next_frame().unwrap();
+        assert_eq!(SnapshotMessage::decode(frame), Ok(message));
+    }
+}
+
+const START: PeerStart = PeerStart {
+    incarnation: 3,
+    boot_nonce: u64::MAX,
+    seal: [8; 16],
+};
+const LIFE: PeerLife = PeerLife {
+    directory: [9; 16],
+    start: START,
+};
+
+fn hello(peer_urls: Vec<String>) -> Hello {
+    Hello {
+        cluster_uuid: [7; 16],
+        epoch: 2,
+        from: 1,
+        to: u64::MAX,
+        life: LIFE,
+        seen: Some(START),
+        purpose: Purpose::Confirm,
+        peer_urls,
+    }
+}
+
+/// What arrives of a hello.
+fn heard(hello: &Hello) -> Result<Option<Hello>, DecodeError> {
+    let mut bytes = Vec::new();
+    hello.put(&mut bytes);
+    Hello::decode(FrameReader::new(bytes.as_slice()).next_frame().unwrap())
+}
+
+#[test]
+fn urls_beyond_what_a_member_may_have_are_refused() {
+    let most = vec!["u".repeat(URL_BYTES_MAX); URLS_MAX];
+    let (mut longer, mut more) = (most.clone(), most.clone());
+    longer[0].push('u');
+    more.push(String::new());
+    for (urls, is_allowed) in [(most, true), (longer, false), (more, false)] {
+        assert_eq!(heard(&hello(urls.clone())).is_ok(), is_allowed);
+        let calls = [
+            MemberChange::Update {
+                id: 7,
+                peer_urls: urls.clone(),
+            },
+            MemberChange::Add {
+                id: 7,
+                peer_urls: urls,
+                learner: true,
+                expected: None,
+            },
+        ];
+        for request in calls {
+            let message = call(request);
+            let read = PeerMessage::decode(&bytes_of(&message));
+            assert_eq!(read.is_ok(), is_allowed, "{read:?}");
+        }
+    }
+}
+
+#[test]
+fn a_hello_and_its_answer_survive_the_wire() {
+    let hello = hello(vec!["http://a:1".to_owned(); 2]);
+    assert_eq!(heard(&hello), Ok(Some(hello)));
+    let refusals = [
+        HelloRefusal::OtherCluster,
+        HelloRefusal::OtherMember,
+        HelloRefusal::Stale(START),
+        HelloRefusal::OtherDirectory,
+        HelloRefusal::Unconfirmed,
+        HelloRefusal::Removed,
+        HelloRefusal::NotReady,
+        HelloRefusal::Version,
+        HelloRefusal::Busy,
+        HelloRefusal::OtherEpoch,
+    ];
+    for refusal in refusals.map(Some).into_iter().chain([None]) {
+        let reply = HelloReply {
+            refusal,
+            member: 5,
+            epoch: 2,
+            life: refusal.is_none().then_some(LIFE),
+        };
+        let mut bytes = Vec::new();
+        reply.put(&mut bytes);
+        let mut reader = FrameReader::new(bytes.as_slice());
+        assert_eq!(HelloReply::decode(reader.next_frame().unwrap()), Ok(reply));
+    }
+}
+
+proptest! {
+    #[test]
+    fn arbitrary_frames_never_panic(number in 0u8..20, rest in prop::collection::vec(any::<u8>(), 0..200)) {
+        let frame = [&[number], &rest[..]].concat();
+        let _ = PeerMessage::decode(&frame);
+        let _ = SnapshotMessage::decode(&frame);
+        let _ = Hello::decode(&frame);
+        let _ = HelloReply::decode(&frame);
+    }
+
+    #[test]
+    fn a_damaged_message_is_refused_or_another_message_but_never_a_panic(
+        which in any::<prop::sample::Index>(),
+        at in any::<prop::sample::Index>(),
+        byte in any::<u8>(),
+    ) {
+        let all = every_message();
+        let mut bytes = bytes_of(which.get(&all));
+        let at = at.index(bytes.len());
+        bytes[at] = byte;
+        let _ = PeerMessage::decode(&bytes);
+    }
+}

@@ -1,0 +1,84 @@
+//! A snapshot as one file, for people to keep: magic, length of the manifest, manifest, chunks.
+//!
+//! It ends as etcdctl demands: zeros up to a multiple of 512 bytes, then the SHA-256 of all that.
+//! Must not know: where the file goes, what is made of the log in it.
+
+use super::revision_log::{MANIFEST_BYTES_MAX, Options, Snapshot, SnapshotReceiver};
+use crate::error::Error;
+use bytes::Bytes;
+use quorate_base::env::Disk;
+use sha2::{Digest, Sha256};
+use std::io::Read;
+use std::sync::Arc;
+
+pub const ARCHIVE_MAGIC: [u8; 8] = *b"QUORATE1";
+pub const ARCHIVE_ALIGN_BYTES: u64 = 512;
+
+/// The file of a snapshot, piece by piece.
+pub struct Archive {
+    snapshot: Snapshot,
+    head: Option<Bytes>,
+    next_chunk: u32,
+    remaining_bytes: u64,
+    /// `None` once it has been handed out.
+    digest: Option<Sha256>,
+}
+
+impl Archive {
+    pub fn new(snapshot: Snapshot) -> Self {
+        let manifest = snapshot.manifest();
+        let length = (manifest.len() as u64).to_le_bytes();
+        let head = [&ARCHIVE_MAGIC[..], &length, &manifest].concat();
+        let bytes = head.len() as u64 + snapshot.wire_bytes();
+        Self {
+            snapshot,
+            head: Some(head.into()),
+            next_chunk: 0,
+            remaining_bytes: bytes.next_multiple_of(ARCHIVE_ALIGN_BYTES),
+            digest: Some(Sha256::new()),
+        }
+    }
+
+    /// Bytes still to come, without the digest.
+    pub fn remaining_bytes(&self) -> u64 {
+        self.remaining_bytes
+    }
+
+    /// Reads from the disk. The last piece is the digest.
+    pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
+        let Some(digest) = self.digest.as_mut().filter(|_| self.remaining_bytes > 0) else {
+            return Ok(self.digest.take().map(|it| it.finalize().to_vec().into()));
+        };
+        let piece = if let Some(head) = self.head.take() {
+            head
+        } else if self.next_chunk < self.snapshot.chunk_count() {
+            self.next_chunk += 1;
+            self.snapshot.chunk(self.next_chunk - 1, false)?
+        } else {
+            vec![0; self.remaining_bytes as usize].into()
+        };
+        digest.update(&piece);
+        self.remaining_bytes -= piece.len() as u64;
+        Ok(Some(piece))
+    }
+}
+
+/// Makes the log in `dir` of what follows the magic of such a file. Every record is verified.
+pub fn unpack_archive(
+    mut file: impl Read,
+    disk: Arc<dyn Disk>,
+    dir: &str,
+    options: &Options,
+) -> Result<(), Error> {
+    let mut read = |count: usize| {
+        let mut bytes = vec![0; count];
+        file.read_exact(&mut bytes)
+            .map(|()| bytes)
+            .map_err(Error::read("the snapshot"))
+    };
+    let length = quorate_base::codec::u64_at(&read(8)?, 0).min(MANIFEST_BYTES_MAX);
+    let manifest = read(length as usize)?;
+    let mut receiver = SnapshotReceiver::begin(disk, dir, &manifest, &mut || Ok(()))?;
+    receiver.write_all(read)?;
+    receiver.install(options).map(drop)
+}

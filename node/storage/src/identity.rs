@@ -1,0 +1,639 @@
+//! Whose data directory this is: cluster, member, and which start of it (W7).
+//!
+//! It is kept twice (see [`super::twin`]), so one damaged copy is always safe. The incarnation
+//! grows at every start, before anything else happens. A directory without a member is *unjoined*;
+//! nothing here decides to form or join a cluster.
+
+use super::error::{Error, IoContext, misplaced};
+use super::lock::Lock;
+use super::twin::{self, Flaw, Found, Record, Small, Twin};
+use quorate_base::codec::codec;
+use quorate_base::env::{Disk, OpenMode, Rng};
+use quorate_base::incarnation::OwnLife;
+use quorate_raft::MemberId;
+use std::io;
+use std::sync::Arc;
+
+const IDENTITY_FILE: &str = "identity";
+const MODE_BITS_FORBIDDEN: u32 = 0o077;
+/// Directory names that tell an etcd data directory.
+const ETCD_DIR: &str = "member";
+/// Directories of ours that only exist beside an identity.
+const LOG_DIR: &str = "wal";
+/// Begins the name of the directory that holds what a removed member has left.
+const DISPLACED_PREFIX: &str = "displaced-";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    pub cluster_uuid: [u8; 16],
+    /// The same in etcd's 64 bits.
+    pub cluster_id: u64,
+    /// Which member; never reused.
+    pub member_id: MemberId,
+    pub directory_id: [u8; 16],
+    /// Which start of this directory; grows with each, and never goes back.
+    pub incarnation: u64,
+    /// Whether the member has been removed from the cluster: it stays removed.
+    pub removed: bool,
+    /// Whether a peer has seen a later or another life under this member ID: the directory has
+    /// forgotten what it promised, so it stays out (W7, C12).
+    pub stale: bool,
+    /// Which life of the cluster: grows only when a lost quorum was recovered by hand.
+    pub epoch: u64,
+    /// The epoch has begun here, and the log may still lack the membership that begins it: this
+    /// member alone.
+    pub recovering: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Opened {
+    Unjoined,
+    Member(Identity),
+}
+
+/// What the identity file says. Its owner is the directory's ID, chosen when it was created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IdentityRecord {
+    /// Chosen with the directory's ID, and told to nobody: by it peers know the directory again.
+    secret: [u8; 16],
+    pub incarnation: u64,
+    member: Option<MemberRecord>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MemberRecord {
+    cluster_uuid: [u8; 16],
+    cluster_id: u64,
+    member_id: MemberId,
+    removed: bool,
+    stale: bool,
+    epoch: u64,
+    recovering: bool,
+}
+
+codec! {
+    struct IdentityRecord { secret, incarnation, member }
+    struct MemberRecord {
+        cluster_uuid,
+        cluster_id,
+        member_id,
+        removed,
+        stale,
+        epoch,
+        recovering,
+    }
+}
+
+impl Small for IdentityRecord {
+    const MAGIC: [u8; 7] = *b"QRT-IDN";
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Copies {
+    None,
+    /// At least one is good; this is the newer one, and whether the other one equals it.
+    Good(Record<IdentityRecord>, bool),
+    /// There are files, and none is good.
+    Bad,
+    /// Both are good, and of different directories.
+    Mixed,
+    Newer(u8),
+}
+
+pub struct DataDir {
+    disk: Arc<dyn Disk>,
+    file: Twin<IdentityRecord>,
+    boot_nonce: u64,
+    _lock: Lock,
+}
+
+impl DataDir {
+    /// Opens the root of `disk` as a data directory, creating it (mode 0700) when absent: locks it,
+    /// checks it, and makes a new incarnation durable. `holder` is this process's number, for
+    /// the message that a second process gets.
+    ///
+    /// # Errors
+    /// A refusal, before anything was changed: [`Error::Locked`], [`Error::TooOpen`],
+    /// [`Error::Foreign`], [`Error::LostPromise`]. [`Error::Io`] from the device.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        rng: &mut dyn Rng,
+        holder: u32,
+    ) -> Result<(Self, Opened), Error> {
+        let root = || disk.display("");
+        if disk.exists("").context("look for", root)? {
+            // Something that is not a directory must not be told to change its permissions.
+            match disk.list("") {
+                Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
+                    return Err(Error::Foreign {
+                        path: root(),
+                        found: "is a file, not a directory".to_owned(),
+                        remedy: "Name another directory, or move that file away.",
+                    });
+                }
+                listed => listed.map(drop).context("list", root)?,
+            }
+            let mode = disk.mode("").context("look at", root)?;
+            if mode & MODE_BITS_FORBIDDEN != 0 {
+                return Err(Error::TooOpen { path: root(), mode });
+            }
+        } else {
+            disk.create_dir("").context("create", root)?;
+        }
+        let lock = Lock::take(&*disk, holder).map_err(misplaced)?;
+        let found = read(&*disk, OpenMode::Existing)?;
+        let path = || disk.display(IDENTITY_FILE);
+        match Copies::of(&found) {
+            Copies::None | Copies::Good(..) => {}
+            Copies::Bad => {
+                return Err(Error::LostPromise {
+                    path: path(),
+                    why: "both copies of the identity file are damaged".to_owned(),
+                });
+            }
+            Copies::Mixed => {
+                return Err(Error::Foreign {
+                    path: disk.display(""),
+                    found: "has two copies of the identity file that are of different directories"
+                        .to_owned(),
+                    remedy: "Put back its own, \"identity\" or \"identity.copy\", and remove the \
+                             other one.",
+                });
+            }
+            Copies::Newer(version) => {
+                return Err(Error::Foreign {
+                    path: path(),
+                    found: format!(
+                        "has format {version}, and this program reads up to {}",
+                        IdentityRecord::VERSION
+                    ),
+                    remedy: "Start it with a newer version of the program.",
+                });
+            }
+        }
+        let mut file = match Twin::adopt(Arc::clone(&disk), IDENTITY_FILE, &found) {
+            Some(file) => file,
+            None => fresh(&disk, rng)?,
+        };
+        let record = file.current().content;
+        file.write(IdentityRecord {
+            incarnation: record.incarnation + 1,
+            ..record
+        })?;
+        let dir = Self {
+            disk,
+            file,
+            boot_nonce: rng.next_u64(),
+            _lock: lock,
+        };
+        let opened = dir.identity().map_or(Opened::Unjoined, Opened::Member);
+        Ok((dir, opened))
+    }
+
+    pub fn identity(&self) -> Option<Identity> {
+        member_identity(self.file.current())
+    }
+
+    /// Whether a change of the identity failed half-way. Only the next start can tell whose
+    /// directory this is.
+    pub const fn is_in_doubt(&self) -> bool {
+        self.file.is_in_doubt()
+    }
+
+    /// Which directory this is, also while unjoined. The log's ID.
+    pub const fn directory_id(&self) -> [u8; 16] {
+        self.file.current().owner
+    }
+
+    pub const fn incarnation(&self) -> u64 {
+        self.record().incarnation
+    }
+
+    /// A random number of this start. Two copies of one directory have the same incarnation, but
+    /// never the same nonce.
+    pub const fn boot_nonce(&self) -> u64 {
+        self.boot_nonce
+    }
+
+    pub const fn life(&self) -> OwnLife {
+        let record = self.record();
+        OwnLife::new(record.secret, record.incarnation, self.boot_nonce)
+    }
+
+    const fn record(&self) -> &IdentityRecord {
+        &self.file.current().content
+    }
+
+    /// Makes the directory a member's. Durable on return. The log must have been created before:
+    /// a member without a log is a lost promise.
+    ///
+    /// # Errors
+    /// [`Error::Foreign`] when it belongs to another member or cluster already; nothing was
+    /// changed. [`Error::Io`] from the device.
+    pub fn become_member(
+        &mut self,
+        cluster_uuid: [u8; 16],
+        cluster_id: u64,
+        member_id: MemberId,
+        epoch: u64,
+    ) -> Result<Identity, Error> {
+        let member = MemberRecord {
+            cluster_uuid,
+            cluster_id,
+            member_id,
+            removed: false,
+            stale: false,
+            epoch,
+            recovering: false,
+        };
+        if let Some(old) = self.record().member {
+            if (old.cluster_uuid, old.member_id) != (cluster_uuid, member_id) {
+                return Err(Error::Foreign {
+                    path: self.disk.display(""),
+                    found: format!(
+                        "belongs to member {} of cluster {:x}, not to member {member_id} of \
+                         cluster {cluster_id:x}",
+                        old.member_id, old.cluster_id
+                    ),
+                    remedy: "Use an empty directory to join as a new member.",
+                });
+            }
+        } else {
+            self.file.write(IdentityRecord {
+                member: Some(member),
+                ..*self.record()
+            })?;
+        }
+        Ok(self
+            .identity()
+            .expect("the member was there or has just been saved"))
+    }
+
+    /// Changes what is recorded of the member; a directory that is nobody's has nothing to change.
+    /// Durable on return.
+    fn amend(&mut self, change: impl FnOnce(&mut MemberRecord)) -> Result<(), Error> {
+        let Some(mut member) = self.record().member else {
+            return Ok(());
+        };
+        change(&mut member);
+        self.file.write(IdentityRecord {
+            member: Some(member),
+            ..*self.record()
+        })
+    }
+
+    /// Records that the member was removed from its cluster: it stays removed. Durable on return.
+    pub fn mark_removed(&mut self) -> Result<(), Error> {
+        self.amend(|member| member.removed = true)
+    }
+
+    /// Records that this directory must never take part again: a peer has seen a later life of the
+    /// member, or another directory. Durable on return. Without it the incarnation, which grows at
+    /// every start, would catch up with what the peers have seen.
+    pub fn mark_stale(&mut self) -> Result<(), Error> {
+        self.amend(|member| member.stale = true)
+    }
+
+    /// Begins a later epoch with this member alone (a lost quorum is recovered by hand). Durable on
+    /// return, and there is no way back: until [`DataDir::end_recovery`] every start completes it.
+    ///
+    /// # Panics
+    /// When the directory is nobody's, or `epoch` is not a later one.
+    pub fn begin_recovery(&mut self, epoch: u64) -> Result<(), Error> {
+        let old = self.record().member.expect("only a member's epoch can end");
+        assert!(
+            epoch > old.epoch,
+            "epoch {epoch} is not after epoch {}",
+            old.epoch
+        );
+        self.amend(|member| {
+            member.epoch = epoch;
+            member.recovering = true;
+        })
+    }
+
+    /// The log durably ends with the membership that begins the epoch. Durable on return.
+    pub fn end_recovery(&mut self) -> Result<(), Error> {
+        self.amend(|member| member.recovering = false)
+    }
+
+    /// Whether a removed member has lived here.
+    pub fn has_displaced(&self) -> Result<bool, Error> {
+        let names = self
+            .disk
+            .list("")
+            .context("list", || self.disk.display(""))?;
+        Ok(names.iter().any(|name| name.starts_with(DISPLACED_PREFIX)))
+    }
+
+    /// Makes the directory of a removed member a new, empty one: it is unjoined afterwards, and a
+    /// new start. What the member left (the directories `parts`) is moved aside with a copy of its
+    /// identity, never deleted. A crash leaves the removed member, whose data nobody opens, or an
+    /// unjoined directory; calling it again finishes.
+    ///
+    /// # Errors
+    /// [`Error::Foreign`] when the directory is not that of `member`, or `member` was not removed;
+    /// nothing was changed. [`Error::Io`] from the device.
+    pub fn displace(&mut self, member: MemberId, parts: &[&str]) -> Result<String, Error> {
+        let displaced = self.record().member.filter(|old| old.removed);
+        if displaced.map(|old| old.member_id) != Some(member) {
+            return Err(Error::Foreign {
+                path: self.disk.display(""),
+                found: format!("is not that of member {member}, removed from its cluster"),
+                remedy: "Name the removed member whose directory it is.",
+            });
+        }
+        let disk = &*self.disk;
+        let aside = format!("{DISPLACED_PREFIX}{:016x}", member.0);
+        let shown = || disk.display(&aside);
+        disk.create_dir(&aside).context("create", shown)?;
+        let identity = format!("{aside}/{IDENTITY_FILE}");
+        twin::create(disk, &identity, &self.file.current().encode())?;
+        for part in parts {
+            let shown = || disk.display(part);
+            if disk.exists(part).context("look for", shown)? {
+                let to = format!("{aside}/{part}");
+                disk.rename(part, &to).context("move aside", shown)?;
+            }
+        }
+        disk.sync_dir(&aside).context("sync", shown)?;
+        disk.sync_dir("").context("sync", || disk.display(""))?;
+        self.file.write(IdentityRecord {
+            incarnation: self.record().incarnation + 1,
+            member: None,
+            ..*self.record()
+        })?;
+        Ok(aside)
+    }
+}
+
+fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>, Error> {
+    let exists = |name: &str| disk.exists(name).context("look for", || disk.display(name));
+    if exists(LOG_DIR)? {
+        return Err(Error::LostPromise {
+            path: disk.display(""),
+            why: "there is a log, but the identity file is missing".to_owned(),
+        });
+    }
+    if exists(ETCD_DIR)? {
+        return Err(Error::Foreign {
+            path: disk.display(""),
+            found: "is the data directory of an etcd".to_owned(),
+            remedy: "Use an empty directory; the data of an etcd is taken over from a snapshot.",
+        });
+    }
+    let mut random = || {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
+        bytes[8..].copy_from_slice(&rng.next_u64().to_le_bytes());
+        bytes
+    };
+    let directory_id = random();
+    let record = IdentityRecord {
+        secret: random(),
+        incarnation: 0,
+        member: None,
+    };
+    let disk = Arc::clone(disk);
+    Ok(Twin::new(disk, IDENTITY_FILE, directory_id, record))
+}
+
+pub(crate) fn read(disk: &dyn Disk, mode: OpenMode) -> Result<Found<IdentityRecord>, Error> {
+    Found::read(disk, IDENTITY_FILE, None, mode).map_err(misplaced)
+}
+
+impl Copies {
+    pub(crate) fn of(found: &Found<IdentityRecord>) -> Self {
+        let newer = found.0.iter().find_map(|copy| match copy {
+            Err(Flaw::Newer(version)) => Some(*version),
+            Ok(_) | Err(Flaw::Missing | Flaw::Damaged) => None,
+        });
+        if let Some(version) = newer {
+            return Self::Newer(version);
+        }
+        match (&found.0, found.newest()) {
+            ([Ok(one), Ok(other)], _) if one.owner != other.owner => Self::Mixed,
+            (_, Some(record)) => Self::Good(*record, found.is_whole()),
+            (_, None) if found.is_missing() => Self::None,
+            (_, None) => Self::Bad,
+        }
+    }
+}
+
+pub(crate) fn member_identity(record: &Record<IdentityRecord>) -> Option<Identity> {
+    let member = record.content.member?;
+    Some(Identity {
+        cluster_uuid: member.cluster_uuid,
+        cluster_id: member.cluster_id,
+        member_id: member.member_id,
+        directory_id: record.owner,
+        incarnation: record.content.incarnation,
+        removed: member.removed,
+        stale: member.stale,
+        epoch: member.epoch,
+        recovering: member.recovering,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::real::RealDisk;
+
+    struct Counter(u64);
+
+    impl Rng for Counter {
+        fn next_u64(&mut self) -> u64 {
+            self.0 += 1;
+            self.0
+        }
+    }
+
+    fn open(root: &std::path::Path) -> Result<(DataDir, Opened), Error> {
+        DataDir::open(Arc::new(RealDisk::new(root)), &mut Counter(7), 4242)
+    }
+
+    fn directory() -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::remove_dir(root.path()).unwrap();
+        root
+    }
+
+    #[test]
+    fn a_new_directory_is_unjoined_until_it_is_told_where_it_belongs() {
+        let root = directory();
+        let (mut dir, opened) = open(root.path()).unwrap();
+        assert_eq!(opened, Opened::Unjoined);
+        let id = dir.directory_id();
+        dir.become_member([5; 16], 55, MemberId(0x2f), 1).unwrap();
+        drop(dir);
+        let (mut dir, opened) = open(root.path()).unwrap();
+        let identity = Identity {
+            cluster_uuid: [5; 16],
+            cluster_id: 55,
+            member_id: MemberId(0x2f),
+            directory_id: id,
+            incarnation: 2,
+            removed: false,
+            stale: false,
+            epoch: 1,
+            recovering: false,
+        };
+        assert_eq!(opened, Opened::Member(identity));
+        let refused = dir
+            .become_member([5; 16], 55, MemberId(0x30), 1)
+            .unwrap_err();
+        assert!(refused.is_refusal(), "{refused}");
+    }
+
+    #[test]
+    fn a_removed_member_stays_removed() {
+        let root = directory();
+        let (mut dir, _) = open(root.path()).unwrap();
+        dir.become_member([5; 16], 55, MemberId(1), 1).unwrap();
+        dir.mark_removed().unwrap();
+        drop(dir);
+        let (dir, _) = open(root.path()).unwrap();
+        assert!(dir.identity().unwrap().removed);
+    }
+
+    #[test]
+    fn w7_a_stale_directory_stays_stale_however_often_it_is_started() {
+        let root = directory();
+        let (mut dir, _) = open(root.path()).unwrap();
+        dir.become_member([5; 16], 55, MemberId(1), 1).unwrap();
+        dir.mark_stale().unwrap();
+        drop(dir);
+        for _ in 0..3 {
+            let (dir, _) = open(root.path()).unwrap();
+            let identity = dir.identity().unwrap();
+            assert!(identity.stale && !identity.removed);
+        }
+    }
+
+    #[test]
+    fn an_epoch_that_has_begun_stays_begun_and_is_completed_once() {
+        let root = directory();
+        let (mut dir, _) = open(root.path()).unwrap();
+        dir.become_member([5; 16], 55, MemberId(1), 1).unwrap();
+        dir.begin_recovery(2).unwrap();
+        drop(dir);
+        for recovering in [true, false] {
+            let (mut dir, _) = open(root.path()).unwrap();
+            let identity = dir.identity().unwrap();
+            assert_eq!((identity.epoch, identity.recovering), (2, recovering));
+            dir.end_recovery().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_second_process_is_told_which_process_holds_the_directory() {
+        let root = directory();
+        let (_dir, _) = open(root.path()).unwrap();
+        let refused = open(root.path()).err().unwrap();
+        assert!(
+            matches!(
+                refused,
+                Error::Locked {
+                    holder: Some(4242),
+                    ..
+                }
+            ),
+            "{refused}"
+        );
+        assert!(refused.to_string().contains("process 4242"), "{refused}");
+    }
+
+    #[test]
+    fn a_directory_that_others_may_enter_is_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let root = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(root.path(), std::fs::Permissions::from_mode(0o750)).unwrap();
+        let refused = open(root.path()).err().unwrap();
+        assert!(refused.to_string().contains("mode 0750"), "{refused}");
+        assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn one_damaged_copy_is_safe_and_two_are_a_lost_promise() {
+        let root = directory();
+        drop(open(root.path()).unwrap());
+        std::fs::write(root.path().join("identity"), b"garbage").unwrap();
+        let (dir, _) = open(root.path()).unwrap();
+        assert_eq!(dir.incarnation(), 2);
+        drop(dir);
+        for name in ["identity", "identity.copy"] {
+            std::fs::write(root.path().join(name), b"garbage").unwrap();
+        }
+        let refused = open(root.path()).err().unwrap();
+        assert!(matches!(refused, Error::LostPromise { .. }), "{refused}");
+    }
+
+    #[test]
+    fn a_log_without_an_identity_and_an_etcd_directory_are_refused() {
+        for (name, expected) in [("wal", "identity file is missing"), ("member", "an etcd")] {
+            let root = directory();
+            RealDisk::new(root.path()).create_dir("").unwrap();
+            std::fs::create_dir(root.path().join(name)).unwrap();
+            let refused = open(root.path()).err().unwrap();
+            assert!(refused.to_string().contains(expected), "{refused}");
+        }
+    }
+
+    #[test]
+    fn an_identity_of_a_newer_format_is_refused_and_says_so() {
+        let root = directory();
+        drop(open(root.path()).unwrap());
+        let path = root.path().join("identity.copy");
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[7] = 2;
+        let length = 16 + bytes[12] as usize;
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..length]);
+        bytes[8..12].copy_from_slice(&crc.to_le_bytes());
+        std::fs::write(&path, bytes).unwrap();
+        let refused = open(root.path()).err().unwrap();
+        assert!(refused.to_string().contains("has format 2"), "{refused}");
+    }
+
+    #[test]
+    fn a_displaced_directory_is_empty_and_new_and_what_was_there_is_kept() {
+        let root = directory();
+        let (mut dir, _) = open(root.path()).unwrap();
+        dir.become_member([5; 16], 55, MemberId(0xab), 1).unwrap();
+        let disk = RealDisk::new(root.path());
+        for part in ["wal", "history"] {
+            disk.create_dir(part).unwrap();
+            std::fs::write(root.path().join(part).join("file"), part).unwrap();
+        }
+        let parts = ["wal", "history"];
+        let refused = dir.displace(MemberId(0xab), &parts).unwrap_err();
+        assert!(refused.is_refusal(), "it was not removed: {refused}");
+        dir.mark_removed().unwrap();
+        let refused = dir.displace(MemberId(0xac), &parts).unwrap_err();
+        assert!(refused.is_refusal(), "another member's: {refused}");
+        assert!(root.path().join("wal/file").exists());
+        // As after a crash between the two.
+        let aside = root.path().join("displaced-00000000000000ab");
+        disk.create_dir("displaced-00000000000000ab").unwrap();
+        disk.rename("wal", "displaced-00000000000000ab/wal")
+            .unwrap();
+        let before = dir.incarnation();
+        dir.displace(MemberId(0xab), &parts).unwrap();
+        assert_eq!(dir.identity(), None);
+        assert!(dir.incarnation() > before, "a new start");
+        for part in parts {
+            assert!(!root.path().join(part).exists());
+            let kept = std::fs::read(aside.join(part).join("file")).unwrap();
+            assert_eq!(kept, part.as_bytes());
+        }
+        dir.become_member([5; 16], 55, MemberId(0xcd), 1).unwrap();
+        drop(dir);
+        let (dir, _) = open(root.path()).unwrap();
+        assert_eq!(dir.identity().unwrap().member_id, MemberId(0xcd));
+        let kept = RealDisk::new(&aside);
+        let found = read(&kept, OpenMode::ReadOnly).unwrap();
+        let record = found.newest().expect("the identity is kept with the data");
+        let identity = member_identity(record).unwrap();
+        assert_eq!(identity.member_id, MemberId(0xab));
+    }
+}

@@ -1,0 +1,422 @@
+//! Which life of each peer this member has seen (W7): a disk that was wiped, swapped or rolled
+//! back does not get its old place back under its old ID. Beside them, whom a member may ask that
+//! has not heard of any other yet.
+//!
+//! [`decide`] is a pure function; [`PeersSeen`] keeps its facts in one small file and its copy.
+//! What is accepted for the first time is durable before the peer's first message is handled.
+
+use super::error::{Error, is_full, misplaced};
+use super::twin::{self, Found, Small, Twin};
+use quorate_base::codec::codec;
+use quorate_base::env::{Disk, OpenMode};
+use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_raft::{MemberId, mark};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+const PEERS_FILE: &str = "peers";
+/// What somebody writes into the file by hand to say that there is nothing to remember.
+const NONE_SEEN: &[u8] = b"none";
+const PEER_BYTES: usize = 56;
+/// Members of which something is kept. Former ones make room by [`PeersSeen::retain`].
+const PEERS_MAX: usize = 1024;
+const SEEDS_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerDecision {
+    Accept,
+    /// A later start of a directory that was seen: record it durably, then go on.
+    AcceptNew,
+    /// Nothing was ever seen of it. Whoever it is must be found out before it is recorded.
+    Unseen,
+    Refuse(PeerRefusal),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerRefusal {
+    /// Another directory was known under this member ID.
+    OtherDirectory,
+    /// A later start was seen: the disk has gone back, or this is an old connection.
+    OlderStart { seen: PeerStart, claimed: u64 },
+    /// Another process claims the same start: the directory was copied.
+    CopiedDirectory { seen: PeerStart },
+}
+
+impl fmt::Display for PeerRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherDirectory => {
+                f.write_str("its data directory is not the one known under this member ID")
+            }
+            Self::OlderStart { seen, claimed } => {
+                write!(
+                    f,
+                    "it claims start {claimed} of its directory, and {seen:?} was seen"
+                )
+            }
+            Self::CopiedDirectory { .. } => {
+                f.write_str("another process runs on a copy of the same data directory")
+            }
+        }
+    }
+}
+
+/// Whether a peer may take part, given the latest life of it that was seen.
+pub fn decide(seen: Option<&PeerLife>, claimed: &PeerLife) -> PeerDecision {
+    let Some(seen) = seen else {
+        return PeerDecision::Unseen;
+    };
+    if seen.directory != claimed.directory {
+        mark!("peer: has another directory");
+        return PeerDecision::Refuse(PeerRefusal::OtherDirectory);
+    }
+    let (seen, claimed) = (seen.start, claimed.start);
+    match claimed.incarnation.cmp(&seen.incarnation) {
+        std::cmp::Ordering::Less => PeerDecision::Refuse(PeerRefusal::OlderStart {
+            seen,
+            claimed: claimed.incarnation,
+        }),
+        std::cmp::Ordering::Equal if claimed.boot_nonce != seen.boot_nonce => {
+            mark!("peer: runs on a copy");
+            PeerDecision::Refuse(PeerRefusal::CopiedDirectory { seen })
+        }
+        std::cmp::Ordering::Equal => PeerDecision::Accept,
+        std::cmp::Ordering::Greater => PeerDecision::AcceptNew,
+    }
+}
+
+/// The latest life seen of each peer, kept on disk.
+pub struct PeersSeen {
+    file: Twin<Kept>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Kept {
+    seen: BTreeMap<MemberId, PeerLife>,
+    /// Where members were reached when this one joined.
+    seeds: Vec<String>,
+}
+
+codec! {
+    struct Kept { seen, seeds }
+}
+
+impl Small for Kept {
+    const MAGIC: [u8; 7] = *b"QRT-PER";
+}
+
+impl PeersSeen {
+    /// Reads the list. No crash damages both copies, and they are there before the directory is a
+    /// member's (`must_exist`): a damaged or missing list is refused, and so is that of another
+    /// directory, since whoever forgets what it has seen lets a disk vote that was wiped or put
+    /// back (N9). Whoever is sure that none was may then say so by hand: `NONE_SEEN`. Beside a good
+    /// copy that word is damage like any other.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        directory_id: [u8; 16],
+        must_exist: bool,
+    ) -> Result<Self, Error> {
+        let refused = |what: &str| Error::Foreign {
+            path: disk.display(""),
+            found: format!("has {what} list of the peers that were seen ({PEERS_FILE:?})"),
+            remedy: "Replace this member by a new one with an empty directory; or, if no peer's \
+                     disk was wiped, exchanged or put back since, write the one word \"none\" into \
+                     that file: the list is begun anew.",
+        };
+        let mode = OpenMode::Existing;
+        let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;
+        if let Some(mut file) = Twin::adopt(Arc::clone(&disk), PEERS_FILE, &found) {
+            return match file.mend() {
+                // One copy is good, and a full disk takes no second one now.
+                Err(Error::Io { source, .. }) if is_full(&source) => Ok(Self { file }),
+                mended => mended.map(|()| Self { file }),
+            };
+        }
+        let text = twin::read(&*disk, PEERS_FILE, mode)?;
+        let is_told_none = text.is_some_and(|text| text.trim_ascii() == NONE_SEEN);
+        if found.is_missing() && must_exist {
+            return Err(refused("lost its"));
+        }
+        if !found.is_missing() && !is_told_none {
+            return Err(refused("a damaged"));
+        }
+        let mut file = Twin::new(disk, PEERS_FILE, directory_id, Kept::default());
+        if is_told_none {
+            file.mend()?;
+        }
+        Ok(Self { file })
+    }
+
+    fn kept(&self) -> &Kept {
+        &self.file.current().content
+    }
+
+    /// Begins the list of a new member, before the directory is that member's: nobody was seen, and
+    /// `seeds` are where members of its cluster are reached. Durable on return.
+    pub fn begin(&mut self, seeds: &[String]) -> Result<(), Error> {
+        let mut bytes = 0;
+        let fit = seeds.iter().take_while(|seed| {
+            bytes += 4 + seed.len();
+            bytes <= SEEDS_BYTES_MAX
+        });
+        self.file.write(Kept {
+            seen: BTreeMap::new(),
+            seeds: fit.cloned().collect(),
+        })
+    }
+
+    /// Where members were reached when this one joined: whom to ask as long as none is known.
+    pub fn seeds(&self) -> &[String] {
+        &self.kept().seeds
+    }
+
+    /// Whether it remembers a peer, or was told of one when it became a member.
+    pub fn knows_others(&self) -> bool {
+        !self.kept().seen.is_empty() || !self.seeds().is_empty()
+    }
+
+    /// Decides about a peer; what is new is durable on return. One of which nothing was ever seen
+    /// is recorded, and accepted, only if it is `known` to be the member that it says it is.
+    pub fn introduce(
+        &mut self,
+        peer: MemberId,
+        claimed: PeerLife,
+        known: bool,
+    ) -> Result<PeerDecision, Error> {
+        let decision = decide(self.kept().seen.get(&peer), &claimed);
+        match decision {
+            PeerDecision::AcceptNew => {}
+            PeerDecision::Unseen if known && self.is_full() => {
+                return Err(Error::TooLarge {
+                    what: "the list of peers",
+                    bytes: PEER_BYTES * (PEERS_MAX + 1),
+                    bytes_max: PEER_BYTES * PEERS_MAX,
+                });
+            }
+            PeerDecision::Unseen if known => {}
+            other => return Ok(other),
+        }
+        // Nothing counts as seen that could not be remembered: the next start would not know it.
+        let mut kept = self.kept().clone();
+        kept.seen.insert(peer, claimed);
+        self.file.write(kept)?;
+        Ok(PeerDecision::AcceptNew)
+    }
+
+    pub fn start_of(&self, peer: MemberId) -> Option<PeerStart> {
+        self.kept().seen.get(&peer).map(|life| life.start)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.kept().seen.len() >= PEERS_MAX
+    }
+
+    /// Forgets everybody but `members`: the IDs of former ones are fenced by the membership.
+    pub fn retain(&mut self, members: &BTreeSet<MemberId>) -> Result<(), Error> {
+        let mut kept = self.kept().clone();
+        kept.seen.retain(|peer, _| members.contains(peer));
+        if kept.seen.len() < self.kept().seen.len() {
+            self.file.write(kept)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::real::RealDisk;
+    use quorate_base::env::sim::SimDisk;
+    use quorate_base::incarnation::OwnLife;
+
+    fn life() -> PeerLife {
+        start(5, 9)
+    }
+
+    fn start(incarnation: u64, boot_nonce: u64) -> PeerLife {
+        OwnLife::new([1; 16], incarnation, boot_nonce).told_to(1)
+    }
+
+    fn open(disk: &Arc<dyn Disk>, must_exist: bool) -> Result<PeersSeen, Error> {
+        PeersSeen::open(Arc::clone(disk), [9; 16], must_exist)
+    }
+
+    #[test]
+    fn n9_a_missing_list_is_nothing_seen_only_as_long_as_there_is_no_member() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let mut seen = open(&disk, false).unwrap();
+        assert!(!seen.knows_others());
+        let error = open(&disk, true).err().expect("a member had one");
+        assert!(
+            error.is_refusal() && error.to_string().contains("none"),
+            "{error}"
+        );
+        let seeds = ["http://a:1".to_owned(), "http://b:1".to_owned()];
+        seen.begin(&seeds).unwrap();
+        let mut seen = open(&disk, true).unwrap();
+        seen.introduce(MemberId(3), life(), true).unwrap();
+        assert_eq!(open(&disk, true).unwrap().seeds(), seeds);
+        // The list of another directory is none of ours.
+        let other = PeersSeen::open(Arc::clone(&disk), [8; 16], true).err();
+        assert!(other.expect("another directory's list").is_refusal());
+        // Whoever knows that no disk was touched may say so, once nothing else is known.
+        let by_hand = || std::fs::write(root.path().join(PEERS_FILE), "none\n").unwrap();
+        by_hand();
+        assert!(
+            open(&disk, true).unwrap().knows_others(),
+            "the copy is good"
+        );
+        by_hand();
+        std::fs::write(root.path().join("peers.copy"), "damaged").unwrap();
+        for _ in 0..2 {
+            assert!(!open(&disk, true).unwrap().knows_others());
+        }
+    }
+
+    #[test]
+    fn every_kind_of_peer_gets_its_decision() {
+        let seen = life().start;
+        let other = OwnLife::new([2; 16], 6, 1).told_to(1);
+        let older = PeerRefusal::OlderStart { seen, claimed: 4 };
+        let copied = PeerRefusal::CopiedDirectory { seen };
+        let claims = [
+            (life(), PeerDecision::Accept),
+            (start(6, 1), PeerDecision::AcceptNew),
+            (start(4, 9), PeerDecision::Refuse(older)),
+            (start(5, 8), PeerDecision::Refuse(copied)),
+            (other, PeerDecision::Refuse(PeerRefusal::OtherDirectory)),
+        ];
+        for (claimed, expected) in claims {
+            assert_eq!(decide(Some(&life()), &claimed), expected, "{claimed:?}");
+        }
+        assert_eq!(decide(None, &life()), PeerDecision::Unseen);
+    }
+
+    #[test]
+    fn a_peer_that_was_never_seen_is_recorded_only_when_it_is_known_to_be_the_member() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let mut seen = open(&disk, false).unwrap();
+        let peer = MemberId(3);
+        let forged = OwnLife::new([2; 16], 1 << 40, 1).told_to(1);
+        assert_eq!(
+            seen.introduce(peer, forged, false).unwrap(),
+            PeerDecision::Unseen
+        );
+        assert_eq!(
+            seen.introduce(peer, life(), true).unwrap(),
+            PeerDecision::AcceptNew
+        );
+        // A later start needs no more than the name that only the two know.
+        assert_eq!(
+            seen.introduce(peer, start(6, 1), false).unwrap(),
+            PeerDecision::AcceptNew
+        );
+    }
+
+    #[test]
+    fn n9_a_damaged_list_is_refused_and_never_taken_for_an_empty_one() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let mut seen = open(&disk, false).unwrap();
+        seen.begin(&["http://a:1".to_owned()]).unwrap();
+        seen.introduce(MemberId(3), life(), true).unwrap();
+        let [list, copy] = ["peers", "peers.copy"].map(|name| root.path().join(name));
+        let whole = std::fs::read(&list).unwrap();
+        // What follows the record in the file does not count.
+        let length = 16 + quorate_base::codec::u32_at(&whole, 12) as usize;
+        for at in 0..length {
+            let mut flipped = whole.clone();
+            flipped[at] ^= 1;
+            for damaged in [&flipped[..], &whole[..at]] {
+                std::fs::write(&list, damaged).unwrap();
+                std::fs::write(&copy, &whole).unwrap();
+                let seen = open(&disk, true).expect("the copy is whole");
+                assert!(seen.knows_others(), "byte {at}");
+                for file in [&list, &copy] {
+                    std::fs::write(file, damaged).unwrap();
+                }
+                let error = open(&disk, true).err();
+                let error = error.expect("both are damaged, or cut short");
+                assert!(error.is_refusal(), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_rolled_back_peer_is_refused_after_a_restart_too() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let mut seen = open(&disk, false).unwrap();
+        let peer = MemberId(3);
+        seen.introduce(peer, life(), true).unwrap();
+        let mut seen = open(&disk, false).unwrap();
+        let refusal = PeerRefusal::OlderStart {
+            seen: life().start,
+            claimed: 4,
+        };
+        assert_eq!(
+            seen.introduce(peer, start(4, 9), true).unwrap(),
+            PeerDecision::Refuse(refusal)
+        );
+        seen.retain(&BTreeSet::new()).unwrap();
+        let mut seen = open(&disk, true).unwrap();
+        assert_eq!(
+            seen.introduce(peer, start(4, 9), true).unwrap(),
+            PeerDecision::AcceptNew
+        );
+    }
+
+    #[test]
+    fn a_life_that_could_not_be_remembered_is_not_known_the_next_time() {
+        let disk = SimDisk::new(0);
+        let mut seen = open(&disk.door(), false).unwrap();
+        disk.set_full(true);
+        assert!(seen.introduce(MemberId(3), life(), true).is_err());
+        disk.set_full(false);
+        let decision = seen.introduce(MemberId(3), life(), true).unwrap();
+        assert_eq!(decision, PeerDecision::AcceptNew, "it is written now");
+        let mut seen = open(&disk.door(), true).unwrap();
+        let decision = seen.introduce(MemberId(3), life(), true).unwrap();
+        assert_eq!(decision, PeerDecision::Accept);
+        disk.stop_after(0);
+        assert!(seen.retain(&BTreeSet::new()).is_err());
+        assert!(seen.knows_others(), "nor is it forgotten");
+    }
+
+    #[test]
+    fn f12_a_peer_that_starts_again_is_known_on_a_full_disk_too() {
+        let disk = SimDisk::new(0);
+        let mut seen = open(&disk.door(), false).unwrap();
+        seen.introduce(MemberId(3), life(), true).unwrap();
+        disk.set_full(true);
+        let decision = seen.introduce(MemberId(3), start(6, 1), true).unwrap();
+        assert_eq!(decision, PeerDecision::AcceptNew);
+        let mut seen = open(&disk.door(), true).unwrap();
+        let decision = seen.introduce(MemberId(3), start(6, 1), true).unwrap();
+        assert_eq!(decision, PeerDecision::Accept);
+    }
+
+    #[test]
+    fn a_full_list_has_room_again_once_former_members_are_forgotten() {
+        let root = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
+        let mut seen = open(&disk, false).unwrap();
+        let many = (1..=PEERS_MAX as u64).map(|peer| (MemberId(peer), life()));
+        let mut kept = seen.kept().clone();
+        kept.seen.extend(many);
+        seen.file.write(kept).unwrap();
+        assert!(seen.is_full());
+        let refused = seen.introduce(MemberId(5000), life(), true);
+        assert!(matches!(refused, Err(Error::TooLarge { .. })));
+        seen.retain(&BTreeSet::from([MemberId(7), MemberId(9000)]))
+            .unwrap();
+        assert_eq!(
+            seen.introduce(MemberId(5000), life(), true).unwrap(),
+            PeerDecision::AcceptNew
+        );
+    }
+}

@@ -1,0 +1,217 @@
+//! The flusher: makes the memory tail durable, in the background and in order.
+//!
+//! It writes whole apply batches, up to the mark that the owner allows: never ahead of the local
+//! WAL (W10). One sync serves all batches that wait. What has no room on the disk waits as well, in
+//! memory and in the WAL. A failed write or sync is final (W6), and so is whatever else keeps it
+//! from going on: the error is remembered, and nothing is written any more.
+//! Must not know: what is in a batch, what the WAL is.
+
+use super::manifest::Listed;
+use super::scan::Opened;
+use super::seal;
+use super::shared::{MarkPoint, Progress, Shared};
+use super::watermark::Durable;
+use super::{Flushed, segment};
+use crate::error::Error;
+use crate::space::has_room;
+use crate::twin::Claim;
+use quorate_base::env::File;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+pub(super) struct Flush {
+    pub file: Box<dyn File>,
+    pub id: u32,
+    pub nonce: u64,
+    /// Bytes written and synced.
+    pub written: u64,
+    pub watermark: Claim<Durable>,
+}
+
+/// Writes and syncs what may be written, once.
+pub(super) fn step(shared: &Shared) -> Result<Flushed, Error> {
+    let mut flush = shared.flush.lock();
+    shared.check()?;
+    flush.step(shared).map_err(|error| shared.end(&error))
+}
+
+/// The background thread: steps until it is told to stop, and then until nothing is left.
+pub(super) fn run(shared: &Shared) {
+    loop {
+        let stop = wait_for_work(shared);
+        match step(shared) {
+            Ok(Flushed::Worked) => {}
+            Ok(Flushed::Idle | Flushed::NoRoom) if stop => return,
+            Ok(Flushed::Idle | Flushed::NoRoom) => {}
+            // The owner sees it by `failure`; the process stops.
+            Err(_) => return,
+        }
+    }
+}
+
+/// Waits until something may be written, and then a little longer so that one sync serves more;
+/// answers whether to stop.
+fn wait_for_work(shared: &Shared) -> bool {
+    let mut progress = shared.progress.lock();
+    while !progress.stop && !progress.has_due() {
+        progress.idle = true;
+        shared.wake.wait(&mut progress);
+    }
+    progress.idle = false;
+    let delay = Duration::from_millis(shared.options.flush_delay_ms);
+    if !progress.stop && !progress.hurry {
+        shared.wake.wait_for(&mut progress, delay);
+    }
+    progress.hurry = false;
+    progress.stop
+}
+
+impl Progress {
+    /// Whether a mark may be made durable.
+    fn has_due(&self) -> bool {
+        self.marks
+            .front()
+            .is_some_and(|mark| mark.said.applied.index <= self.allowed)
+    }
+
+    /// The last mark of `segment` that may be made durable.
+    fn due(&self, segment: u32) -> Option<MarkPoint> {
+        let of_segment = self.marks.iter().take_while(|mark| mark.segment == segment);
+        of_segment
+            .take_while(|mark| mark.said.applied.index <= self.allowed)
+            .last()
+            .copied()
+    }
+}
+
+impl Flush {
+    fn step(&mut self, shared: &Shared) -> Result<Flushed, Error> {
+        let Some(mark) = shared.progress.lock().due(self.id) else {
+            return Ok(Flushed::Idle);
+        };
+        if !self.has_room(shared, &mark)? {
+            return Ok(Flushed::NoRoom);
+        }
+        self.write_up_to(shared, &mark)?;
+        self.note_synced(shared, &mark)?;
+        if let Some(next) = mark.next {
+            self.roll(shared, mark.end, next)?;
+        }
+        Ok(Flushed::Worked)
+    }
+
+    /// Whether everything up to a mark fits onto the disk, with the index where the segment ends
+    /// there: asked before, because a write that is cut short would be final.
+    fn has_room(&self, shared: &Shared, mark: &MarkPoint) -> Result<bool, Error> {
+        // An index is at most as long as what it names.
+        let index = mark.next.map_or(0, |_| mark.end);
+        let bytes = mark.end - self.written + index;
+        has_room(shared.disk.as_ref(), bytes).map_err(Error::read(&shared.dir))
+    }
+
+    fn write_up_to(&mut self, shared: &Shared, mark: &MarkPoint) -> Result<(), Error> {
+        let path = segment::path(&shared.dir, self.id);
+        let chunks = shared
+            .view
+            .write()
+            .tail
+            .share(self.id, self.written, mark.end);
+        for chunk in chunks {
+            assert!(
+                chunk.start == self.written,
+                "the tail has a gap at {}",
+                self.written
+            );
+            let write = self.file.write_all_at(&chunk.bytes, chunk.start);
+            write.map_err(Error::write("write", &path))?;
+            self.written = chunk.end();
+        }
+        assert!(
+            self.written == mark.end,
+            "the tail ends before its mark at {}",
+            mark.end
+        );
+        self.file.sync().map_err(Error::write("sync", &path))
+    }
+
+    fn note_synced(&mut self, shared: &Shared, mark: &MarkPoint) -> Result<(), Error> {
+        {
+            let mut view = shared.view.write();
+            let segment = &view.segments[&self.id];
+            segment.len.store(mark.end, Ordering::Release);
+            segment.synced.store(mark.end, Ordering::Release);
+            view.tail.release(self.id, mark.end);
+        }
+        {
+            let mut progress = shared.progress.lock();
+            let at = (mark.segment, mark.end);
+            while progress
+                .marks
+                .front()
+                .is_some_and(|m| (m.segment, m.end) <= at)
+            {
+                progress.marks.pop_front();
+            }
+            progress.synced = mark.said;
+            progress.synced_compaction = mark.compacted;
+        }
+        let (nonce, end) = (self.nonce, mark.end);
+        self.watermark.write(Durable { nonce, end })
+    }
+
+    /// Seals the segment, which ends at `data_end`, and goes on in `next`. A crash at any point
+    /// leaves the sealed segment last in the manifest, or the new one.
+    fn roll(&mut self, shared: &Shared, data_end: u64, next: u32) -> Result<(), Error> {
+        let disk = shared.disk.as_ref();
+        let path = segment::path(&shared.dir, self.id);
+        let opened = Opened::new(self.file.as_ref(), &path, self.id, self.nonce);
+        let len = seal_or_read_again(&opened, data_end)?;
+        let nonce = segment::nonce(shared.options.identity, next);
+        let new_path = segment::path(&shared.dir, next);
+        let file = segment::create(disk, &new_path, next, nonce)?;
+        disk.sync_dir(&shared.dir)
+            .map_err(Error::write("sync", &shared.dir))?;
+        {
+            let mut manifest = shared.manifest.lock();
+            let sealed = manifest
+                .segments
+                .last_mut()
+                .expect("the active segment is listed");
+            assert!(
+                sealed.id == self.id,
+                "the manifest ends with segment {}",
+                sealed.id
+            );
+            sealed.len = len;
+            manifest.segments.push(Listed {
+                id: next,
+                nonce,
+                len: 0,
+                compacted_at: 0,
+            });
+            manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
+            manifest.write(disk, &shared.dir)?;
+        }
+        shared.view.read().segments[&self.id]
+            .len
+            .store(len, Ordering::Release);
+        (self.file, self.id, self.nonce) = (file, next, nonce);
+        self.written = segment::HEADER_BYTES;
+        Ok(())
+    }
+}
+
+/// Seals a segment. What cannot be read back is read once more, from the device: its records are
+/// durable and stay in place, so that a read that fails once does not cost a restart.
+fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error> {
+    let sealed = match seal::seal(segment, data_end) {
+        Err(error) if !error.is_fatal() => {
+            tracing::warn!(%error, "revision log: a segment is read once more");
+            let dropped = segment.file.drop_cache(0, 0);
+            dropped.map_err(Error::read(segment.path))?;
+            seal::seal(segment, data_end)
+        }
+        sealed => sealed,
+    };
+    sealed.map(|(_, len)| len)
+}

@@ -1,0 +1,441 @@
+//! Receiving a snapshot: chunks in any order, any number of times, across restarts; then the swap.
+//!
+//! Chunks are written into files beside the log, one for each segment and named after it: a later
+//! snapshot that contains the same segment goes on with its file. What has arrived is found again
+//! by reading it back, so that there is no record of progress that could lie. Segments that this
+//! member has already, from an earlier snapshot, are linked instead of fetched. When everything is
+//! there and verified, one rename makes it the log, together with its mark and the opaque meta
+//! (D3, D8).
+//! Assumes that nobody else receives into the same directory until the receiver is dropped.
+//! Must not know: where chunks come from, what the meta means.
+
+use super::manifest::{self, Listed, Manifest};
+use super::record::AppliedMark;
+use super::scan::Opened;
+use super::seal::{self, CHUNK_BYTES};
+use super::segment;
+use super::snapshot::{self, ChunkPlace, Contents, SnapshotFile, SnapshotId, unpack};
+use super::{Installed, Options};
+use crate::error::Error;
+use crate::space::is_short;
+use quorate_base::env::{Disk, File, OpenMode, read_full};
+use quorate_raft::mark;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+/// Longest manifest of a snapshot that is accepted (F14): enough for 16 TiB.
+pub const MANIFEST_BYTES_MAX: u64 = 64 << 20;
+
+/// The manifest of the snapshot that is arriving, beside its parts.
+const MANIFEST: &str = "SNAPSHOT";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Received {
+    Stored,
+    Duplicate,
+}
+
+/// Called for every chunk that is read back: that may take minutes, and whoever waits for the end
+/// wants to hear that it goes on. An error ends the reading.
+pub type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
+
+/// A snapshot that is arriving. Dropping it keeps what has arrived for the next try.
+pub struct SnapshotReceiver {
+    disk: Arc<dyn Disk>,
+    dir: String,
+    id: SnapshotId,
+    contents: Contents,
+    parts: Vec<Part>,
+    /// Everything is durable and was read back, and nothing was written since.
+    verified: bool,
+}
+
+/// One file of the snapshot. It is open only while it is used: there may be thousands.
+struct Part {
+    path: String,
+    present: Vec<bool>,
+}
+
+impl SnapshotReceiver {
+    /// Begins to receive the snapshot with this manifest, with what is left of earlier tries as far
+    /// as they had the same segments. `dir` is the directory of the log, which may be open
+    /// meanwhile.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotRefused`] when the manifest is damaged, of a newer version, or describes
+    /// more than there is room for. [`Error::Aborted`] when files could not be made, or `beat`
+    /// ended it.
+    pub fn begin(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        manifest: &[u8],
+        beat: Beat<'_>,
+    ) -> Result<Self, Error> {
+        if manifest.len() as u64 > MANIFEST_BYTES_MAX {
+            return Err(Error::SnapshotRefused {
+                what: "its manifest is too long",
+            });
+        }
+        let contents = Contents::decode(manifest)?;
+        let incoming = incoming(dir);
+        prepare(disk.as_ref(), dir, &contents, manifest).map_err(aborted)?;
+        let own = Manifest::read(disk.as_ref(), dir)
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        let mut parts = Vec::with_capacity(contents.files.len());
+        for file in &contents.files {
+            parts.push(find_part(disk.as_ref(), dir, file, &own, beat)?);
+        }
+        disk.sync_dir(&incoming)
+            .map_err(|e| aborted(Error::write("sync", &incoming)(e)))?;
+        let id = snapshot::id_of(manifest);
+        let receiver = Self {
+            disk,
+            dir: dir.to_owned(),
+            id,
+            contents,
+            parts,
+            verified: false,
+        };
+        receiver.check_room()?;
+        Ok(receiver)
+    }
+
+    pub fn mark(&self) -> AppliedMark {
+        self.contents.mark
+    }
+
+    /// The opaque bytes that the sender gave along.
+    pub fn meta(&self) -> &[u8] {
+        &self.contents.meta
+    }
+
+    pub fn missing(&self) -> impl Iterator<Item = u32> + '_ {
+        let all = self.parts.iter().flat_map(|part| part.present.iter());
+        (0..)
+            .zip(all)
+            .filter(|(_, present)| !**present)
+            .map(|(number, _)| number)
+    }
+
+    /// Takes one chunk of the snapshot named `id`.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotRefused`] for a chunk of another snapshot (D5). [`Error::ChunkRefused`],
+    /// with its number, for one that is not what the manifest says (D9). [`Error::Aborted`] when
+    /// it could not be written.
+    pub fn write_chunk(
+        &mut self,
+        id: SnapshotId,
+        number: u32,
+        wire: &[u8],
+    ) -> Result<Received, Error> {
+        if id != self.id {
+            return Err(Error::SnapshotRefused {
+                what: "the chunk belongs to another transfer",
+            });
+        }
+        let refuse = |what| Error::ChunkRefused { number, what };
+        let what = "the snapshot has no chunk with this number";
+        let place = self.contents.place(number).ok_or_else(|| refuse(what))?;
+        let mut scratch = Vec::new();
+        let bytes = unpack(wire, &place, &mut scratch).map_err(refuse)?;
+        let part = &mut self.parts[place.file];
+        let present = &mut part.present[(place.offset / CHUNK_BYTES as u64) as usize];
+        // A part that is linked to a segment of the log is whole, so that it is never written.
+        if *present {
+            return Ok(Received::Duplicate);
+        }
+        let file = self.disk.open(&part.path, OpenMode::Existing);
+        let write = file.and_then(|file| file.write_all_at(bytes, place.offset));
+        write.map_err(|e| aborted(Error::write("write", &part.path)(e)))?;
+        *present = true;
+        self.verified = false;
+        Ok(Received::Stored)
+    }
+
+    /// Takes all chunks in order and uncompressed; `read` gives the next so many bytes.
+    pub fn write_all(
+        &mut self,
+        mut read: impl FnMut(usize) -> Result<Vec<u8>, Error>,
+    ) -> Result<(), Error> {
+        let mut number = 0;
+        while let Some(place) = self.contents.place(number) {
+            self.write_chunk(self.id, number, &read(1 + place.len)?)?;
+            number += 1;
+        }
+        Ok(())
+    }
+
+    /// Makes everything durable and reads it all back: every chunk, then every record.
+    ///
+    /// # Errors
+    /// [`Error::SnapshotIncomplete`]. [`Error::ChunkRefused`] for a chunk that did not survive:
+    /// it counts as missing from then on. [`Error::Corrupt`] when the sender's data is damaged:
+    /// nothing here can repair that. A failed sync aborts the transfer: the parts are removed.
+    pub fn verify(&mut self, beat: Beat<'_>) -> Result<(), Error> {
+        let mut missing = self.missing();
+        if let Some(first) = missing.next() {
+            let missing = 1 + u32::try_from(missing.count()).unwrap_or(u32::MAX);
+            return Err(Error::SnapshotIncomplete { first, missing });
+        }
+        drop(missing);
+        for at in 0..self.parts.len() {
+            self.verify_part(at, beat)?;
+        }
+        self.verified = true;
+        Ok(())
+    }
+
+    fn verify_part(&mut self, at: usize, beat: Beat<'_>) -> Result<(), Error> {
+        let described = &self.contents.files[at];
+        let part = &mut self.parts[at];
+        let file = self.disk.open(&part.path, OpenMode::ReadOnly);
+        let file = file.map_err(Error::read(&part.path))?;
+        if let Err(source) = file.sync_all() {
+            // What was written is unknown now (W6): no part of this try is trusted again.
+            let error = aborted(Error::write("sync", &part.path)(source));
+            let _ = snapshot::remove_dir(self.disk.as_ref(), &incoming(&self.dir));
+            return Err(error);
+        }
+        file.drop_cache(0, 0).map_err(Error::read(&part.path))?;
+        let present = present_chunks(file.as_ref(), &part.path, described, beat)?;
+        if let Some(lost) = present.iter().position(|present| !present) {
+            part.present = present;
+            let number = self.contents.first_chunk(at) + lost as u32;
+            return Err(Error::ChunkRefused {
+                number,
+                what: "it did not survive on this disk",
+            });
+        }
+        let path = part.path.as_str();
+        let (_, nonce) = segment::read_header(file.as_ref(), path, 0)?;
+        let opened = Opened::new(file.as_ref(), path, 0, described.nonce);
+        if nonce != described.nonce {
+            return Err(opened.corrupt(0, "segment, which is another one"));
+        }
+        let trailer = segment::sealed_trailer(&opened, described.len)?;
+        seal::verify(&opened, &trailer, described.len)
+    }
+
+    /// Makes the snapshot the log, verified first unless it is: after a crash at any point, the log
+    /// is the old one or the new one with its mark and meta. The log in `dir` must be closed: it is
+    /// opened again afterwards. May be repeated after an error or a crash.
+    pub fn install(&mut self, options: &Options) -> Result<Installed, Error> {
+        if !self.verified {
+            self.verify(&mut || Ok(()))?;
+        }
+        let (disk, dir) = (self.disk.as_ref(), self.dir.as_str());
+        // A log that is damaged has perhaps no manifest: numbers then start above every file.
+        let old = Manifest::read(disk, dir).ok().flatten().unwrap_or_default();
+        let names = disk.list(dir).map_err(Error::read(dir))?;
+        let highest = names
+            .iter()
+            .filter_map(|name| segment::number(name))
+            .max()
+            .unwrap_or(0);
+        let mut next = old.next_segment.max(highest + 1);
+        let mut segments = Vec::with_capacity(self.parts.len() + 1);
+        for (part, described) in self.parts.iter().zip(&self.contents.files) {
+            let to = segment::path(dir, next);
+            disk.hard_link(&part.path, &to)
+                .map_err(Error::write("link", &to))?;
+            let SnapshotFile {
+                nonce,
+                len,
+                compacted_at,
+                ..
+            } = *described;
+            segments.push(Listed {
+                id: next,
+                nonce,
+                len,
+                compacted_at,
+            });
+            next += 1;
+        }
+        let nonce = segment::nonce(options.identity, next);
+        segment::create(disk, &segment::path(dir, next), next, nonce)?;
+        segments.push(Listed {
+            id: next,
+            nonce,
+            len: 0,
+            compacted_at: 0,
+        });
+        disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+        let Contents { mark, meta, .. } = &self.contents;
+        let installed = Installed {
+            mark: *mark,
+            meta: meta.clone(),
+        };
+        let (generation, next_segment) = (old.generation, next + 1);
+        let mut new = Manifest {
+            generation,
+            next_segment,
+            installed: Some(installed.clone()),
+            segments,
+        };
+        new.write(disk, dir)?;
+        // From here on the new log is the log. What stays of the old one goes at the next open.
+        manifest::remove_orphans(disk, dir, &new.segments)?;
+        snapshot::remove_dir(disk, &incoming(dir))?;
+        Ok(installed)
+    }
+
+    /// Refuses a snapshot that would touch the reserve: installed, it needs a log beside it.
+    fn check_room(&self) -> Result<(), Error> {
+        let place = |number| self.contents.place(number);
+        let wanted: u64 = self
+            .missing()
+            .filter_map(place)
+            .map(|p: ChunkPlace| p.len as u64)
+            .sum();
+        let space = self.disk.space().map_err(Error::read(&self.dir))?;
+        match is_short(space, wanted) {
+            true => Err(Error::SnapshotRefused {
+                what: "there is no room for it on this disk",
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+fn incoming(dir: &str) -> String {
+    format!("{dir}/incoming")
+}
+
+/// Makes the directory of parts ready for the snapshot with this manifest: what it has no use for
+/// goes.
+fn prepare(disk: &dyn Disk, dir: &str, contents: &Contents, manifest: &[u8]) -> Result<(), Error> {
+    let nonces: BTreeSet<u64> = contents.files.iter().map(|file| file.nonce).collect();
+    if nonces.len() < contents.files.len() {
+        return Err(Error::SnapshotRefused {
+            what: "its manifest names a segment twice",
+        });
+    }
+    let incoming = incoming(dir);
+    for dir in [dir, &incoming] {
+        disk.create_dir(dir).map_err(Error::write("create", dir))?;
+    }
+    disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+    let own = format!("{incoming}/{MANIFEST}");
+    let known = disk.exists(&own).map_err(Error::read(&own))?
+        && manifest::read_whole(disk, &own, MANIFEST_BYTES_MAX).is_ok_and(|own| own == manifest);
+    if !known {
+        manifest::replace_file(disk, &incoming, MANIFEST, manifest)?;
+    }
+    let mut useful: BTreeSet<String> = nonces.into_iter().map(part_name).collect();
+    useful.insert(MANIFEST.to_owned());
+    for name in disk.list(&incoming).map_err(Error::read(&incoming))? {
+        if !useful.contains(&name) {
+            mark!("snapshot: parts of an older one go");
+            let path = format!("{incoming}/{name}");
+            disk.remove(&path).map_err(Error::write("remove", &path))?;
+        }
+    }
+    Ok(())
+}
+
+fn part_name(nonce: u64) -> String {
+    format!("{nonce:016x}.part")
+}
+
+/// Finds what is there of a segment: the same one in our own log, which is linked, or what arrived
+/// before, or nothing.
+fn find_part(
+    disk: &dyn Disk,
+    dir: &str,
+    described: &SnapshotFile,
+    own: &Manifest,
+    beat: Beat<'_>,
+) -> Result<Part, Error> {
+    let (incoming, nonce) = (incoming(dir), described.nonce);
+    let same = |l: &&Listed| l.nonce == nonce && l.len == described.len;
+    if let Some(listed) = own.sealed().iter().find(same) {
+        let (from, path) = (
+            segment::path(dir, listed.id),
+            format!("{incoming}/{nonce:016x}.have"),
+        );
+        // Only a link that is whole is kept: writing into it would write into the log.
+        if disk.hard_link(&from, &path).is_ok() {
+            let file = disk.open(&path, OpenMode::ReadOnly);
+            let file = file.map_err(Error::read(&path))?;
+            let present = present_chunks(file.as_ref(), &path, described, beat)?;
+            if present.iter().all(|present| *present) {
+                mark!("snapshot: a segment is here already");
+                return Ok(Part { path, present });
+            }
+            disk.remove(&path)
+                .map_err(|e| aborted(Error::write("remove", &path)(e)))?;
+        }
+    }
+    let path = format!("{incoming}/{}", part_name(nonce));
+    let file = disk.open(&path, OpenMode::OpenOrCreate);
+    let file = file.map_err(|e| aborted(Error::write("create", &path)(e)))?;
+    mark!(
+        "snapshot: a transfer resumes",
+        file.len().is_ok_and(|len| len > 0)
+    );
+    // The sender seals its last segment anew for every snapshot, longer or shorter than before. The
+    // records in it stay the same, and so do most of its chunks.
+    if file.len().map_err(Error::read(&path))? > described.len {
+        file.set_len(described.len)
+            .map_err(|e| aborted(Error::write("cut", &path)(e)))?;
+    }
+    let present = present_chunks(file.as_ref(), &path, described, beat)?;
+    Ok(Part { path, present })
+}
+
+/// Which chunks of a part are there, found by reading them.
+fn present_chunks(
+    file: &dyn File,
+    path: &str,
+    described: &SnapshotFile,
+    beat: Beat<'_>,
+) -> Result<Vec<bool>, Error> {
+    let len = file.len().map_err(Error::read(path))?;
+    let mut buffer = seal::chunk_buffer(described.len);
+    let mut present = vec![false; described.sums.len()];
+    for (number, (sum, present)) in described.sums.iter().zip(&mut present).enumerate() {
+        let offset = (number * CHUNK_BYTES) as u64;
+        if offset >= len {
+            break;
+        }
+        let want = (described.len - offset).min(CHUNK_BYTES as u64) as usize;
+        // What the device cannot read is missing like what was never written.
+        *present = read_full(file, &mut buffer[..want], offset).is_ok_and(|read| read == want)
+            && crc32c::crc32c(&buffer[..want]) == *sum;
+        beat().map_err(|error| Error::Aborted {
+            cause: format!("whoever sends the snapshot has gone: {error}"),
+        })?;
+    }
+    Ok(present)
+}
+
+/// Removes a received snapshot that the log has reached or overtaken.
+pub(super) fn remove_overtaken(disk: &dyn Disk, dir: &str, at: AppliedMark) -> Result<(), Error> {
+    let incoming = incoming(dir);
+    if !disk.exists(&incoming).map_err(Error::read(&incoming))? {
+        return Ok(());
+    }
+    let own = format!("{incoming}/{MANIFEST}");
+    let contents = manifest::read_whole(disk, &own, MANIFEST_BYTES_MAX);
+    let contents = contents.and_then(|bytes| Contents::decode(&bytes));
+    match contents {
+        Ok(contents) if contents.mark.applied.index > at.applied.index => Ok(()),
+        // Overtaken, or a try that never came as far as its manifest.
+        _ => snapshot::remove_dir(disk, &incoming),
+    }
+}
+
+/// Before the swap nothing of the log changes: failures end the transfer, not the member.
+fn aborted(error: Error) -> Error {
+    match error {
+        Error::Io { .. } => Error::Aborted {
+            cause: error.to_string(),
+        },
+        other => other,
+    }
+}

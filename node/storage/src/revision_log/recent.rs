@@ -1,0 +1,46 @@
+//! Small records read lately, verified: to read one again costs neither a system call nor a
+//! checksum.
+//!
+//! A location names the same bytes as long as the directory lives, so nothing here is ever out of
+//! date. Records that are still in the memory tail do not come here.
+//! Must not know: files, which records are wanted.
+
+use super::record::{Location, Stored};
+use quorate_base::env::locks::Mutex;
+
+/// Records kept, at most. Each has one place, which it takes from the one before.
+const PLACES: u64 = 8192;
+/// Longer records are not kept: 8 MiB in all.
+const RECORD_BYTES_MAX: u32 = 1024;
+
+type Place = Mutex<Option<(Location, Stored)>>;
+
+pub(super) struct Recent(Box<[Place]>);
+
+impl Default for Recent {
+    fn default() -> Self {
+        Self((0..PLACES).map(|_| Mutex::default()).collect())
+    }
+}
+
+impl Recent {
+    pub fn get(&self, location: Location) -> Option<Stored> {
+        let place = self.place(location)?.lock();
+        let kept = place.as_ref().filter(|(at, _)| *at == location);
+        kept.map(|(_, record)| record.clone())
+    }
+
+    pub fn put(&self, location: Location, record: &Stored) {
+        if let Some(place) = self.place(location) {
+            *place.lock() = Some((location, record.clone()));
+        }
+    }
+
+    fn place(&self, location: Location) -> Option<&Place> {
+        let at = u64::from(location.segment()) << 40 ^ location.offset();
+        // The upper bits of the product depend on all bits of the factor.
+        let mixed = at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        let place = usize::try_from(mixed % PLACES).ok()?;
+        (location.disk_bytes() <= RECORD_BYTES_MAX).then(|| &self.0[place])
+    }
+}

@@ -1,0 +1,248 @@
+//! What the revision log holds, as values: records, where they stand, and what `open` finds.
+//!
+//! Must not know: how a record looks on disk (`frame.rs` does), what a key means.
+
+use super::frame::{self, Header};
+use bytes::Bytes;
+use quorate_raft::{EntryId, LogIndex};
+use std::fmt;
+
+/// Position of a change in history: etcd's revision, and the order within it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Revision {
+    pub main: u64,
+    /// Order within one transaction, from 0.
+    pub sub: u32,
+}
+
+/// `main.sub`.
+impl fmt::Display for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.main, self.sub)
+    }
+}
+
+/// Where a record stands. Twelve bytes, because the key index holds one per version.
+///
+/// Valid while a [`super::Pin`] taken before it was looked up is held; compaction moves records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Location {
+    segment: u32,
+    /// Offset in the segment, in units of [`frame::ALIGN_BYTES`].
+    slot: u32,
+    /// Bytes of the whole frame: header, body, padding.
+    len: u32,
+}
+
+impl Location {
+    /// Of a record that stands for many keys at once: whoever holds one keeps the real one apart.
+    pub const SHARED: Self = Self {
+        segment: 0,
+        slot: 0,
+        len: 0,
+    };
+
+    /// A location from its parts; `offset` must be aligned, as all frames are.
+    pub fn new(segment: u32, offset: u64, len: u32) -> Self {
+        assert!(
+            offset.is_multiple_of(frame::ALIGN_BYTES),
+            "offset {offset} of a record is not aligned"
+        );
+        let slot = u32::try_from(offset / frame::ALIGN_BYTES)
+            .expect("a segment is sealed long before 32 GiB: BATCH_BYTES_MAX bounds a batch");
+        Self { segment, slot, len }
+    }
+
+    #[must_use]
+    pub const fn segment(self) -> u32 {
+        self.segment
+    }
+
+    #[must_use]
+    pub const fn offset(self) -> u64 {
+        self.slot as u64 * frame::ALIGN_BYTES
+    }
+
+    #[must_use]
+    pub const fn disk_bytes(self) -> u32 {
+        self.len
+    }
+
+    pub(super) const fn end(self) -> u64 {
+        self.offset() + self.len as u64
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.segment, self.offset())
+    }
+}
+
+/// Which table of the state machine an opaque record belongs to. On disk: never renumber.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(u8)]
+pub enum MetaKind {
+    /// Members: names, addresses, tombstones.
+    Membership = 1,
+    /// Cluster-wide values: version, UUID.
+    Cluster = 2,
+    Lease = 3,
+    /// Users, roles, and whether auth is on.
+    Auth = 4,
+    Alarm = 5,
+    /// Who has changed something, by number.
+    Author = 6,
+}
+
+impl MetaKind {
+    pub(super) const fn from_number(number: u8) -> Option<Self> {
+        match number {
+            1 => Some(Self::Membership),
+            2 => Some(Self::Cluster),
+            3 => Some(Self::Lease),
+            4 => Some(Self::Auth),
+            5 => Some(Self::Alarm),
+            6 => Some(Self::Author),
+            _ => None,
+        }
+    }
+}
+
+/// How far the state machine has come: ends an apply batch, and names what recovery finds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AppliedMark {
+    /// The last entry whose effects are all contained.
+    pub applied: EntryId,
+    /// Index of the entry that brought the membership in force at `applied`.
+    pub membership_index: LogIndex,
+    /// The state machine's own digest of its state, 0 when it keeps none.
+    pub digest: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Record<'a> {
+    Put {
+        key: &'a [u8],
+        value: &'a [u8],
+        create: u64,
+        mod_rev: Revision,
+        version: u64,
+        lease: i64,
+        made: u64,
+    },
+    Delete {
+        key: &'a [u8],
+        mod_rev: Revision,
+        made: u64,
+    },
+    /// The end of all keys that existed in an interval.
+    DeleteRange {
+        /// The first key of the interval.
+        start: &'a [u8],
+        /// The first key behind it; empty when there is none.
+        end: &'a [u8],
+        /// How many keys ended.
+        keys: u64,
+        mod_rev: Revision,
+        made: u64,
+    },
+    Compaction {
+        revision: u64,
+        made: u64,
+    },
+    /// An opaque row of the state machine. The newest of each kind and key survives compaction.
+    Meta {
+        kind: MetaKind,
+        key: &'a [u8],
+        bytes: &'a [u8],
+    },
+}
+
+/// One record that `open` found, in the order of history and without its value.
+///
+/// All that is on disk is reported: also versions that a later [`Recovered::Compaction`] makes
+/// obsolete, because segments are rewritten later, and a tombstone outlives what it hides. The
+/// visitor applies the last compaction once the visit has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovered<'a> {
+    Put {
+        key: &'a [u8],
+        create: u64,
+        mod_rev: Revision,
+        version: u64,
+        lease: i64,
+        made: u64,
+        value_len: u32,
+        location: Location,
+    },
+    Delete {
+        key: &'a [u8],
+        mod_rev: Revision,
+        made: u64,
+        location: Location,
+    },
+    /// The end of all keys that existed in an interval; see [`Record::DeleteRange`].
+    DeleteRange {
+        /// The first key of the interval.
+        start: &'a [u8],
+        /// The first key behind it; empty when there is none.
+        end: &'a [u8],
+        mod_rev: Revision,
+        made: u64,
+        location: Location,
+    },
+    Compaction {
+        revision: u64,
+        made: u64,
+    },
+    /// An opaque row; the last one of each kind and key counts.
+    Meta {
+        kind: MetaKind,
+        key: &'a [u8],
+        bytes: &'a [u8],
+    },
+}
+
+/// A record that was read: checksums are verified, memory is shared.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    frame: Bytes,
+    header: Header,
+}
+
+impl Stored {
+    pub(super) fn new(frame: Bytes, header: Header) -> Self {
+        Self { frame, header }
+    }
+
+    pub fn record(&self) -> Record<'_> {
+        frame::decode_record(&self.header, self.body())
+            .expect("Stored is made only from frames whose body was decoded before")
+    }
+
+    /// The key; empty for a record without one.
+    pub fn key(&self) -> Bytes {
+        match self.record() {
+            Record::Put { key, .. } | Record::Delete { key, .. } | Record::Meta { key, .. } => {
+                self.frame.slice_ref(key)
+            }
+            Record::DeleteRange { .. } | Record::Compaction { .. } => Bytes::new(),
+        }
+    }
+
+    /// The value of a put or the content of a meta row, without a copy; empty for the others.
+    pub fn value(&self) -> Bytes {
+        match self.record() {
+            Record::Put { value, .. } => self.frame.slice_ref(value),
+            Record::Meta { bytes, .. } => self.frame.slice_ref(bytes),
+            Record::Delete { .. } | Record::DeleteRange { .. } | Record::Compaction { .. } => {
+                Bytes::new()
+            }
+        }
+    }
+
+    fn body(&self) -> &[u8] {
+        &self.frame[frame::HEADER_BYTES..frame::HEADER_BYTES + self.header.body_len as usize]
+    }
+}

@@ -1,0 +1,469 @@
+//! Opening: from what is on disk to the last complete mark.
+//!
+//! | Found | Proof that it was durable | Decision |
+//! |---|---|---|
+//! | whole records after the last mark | any | cut behind the mark: the batch never ended |
+//! | a bad frame in the last segment | none beyond it | torn: cut behind the last mark |
+//! | a bad frame in the last segment | a later mark, a footer, or the watermark | corrupt |
+//! | the last segment shorter than proved | the watermark | corrupt |
+//! | the last segment carries a footer | - | the roll was cut short: cut the footer, go on |
+//! | anything wrong in an earlier segment, or one missing | the manifest | corrupt |
+//! | a segment that is not listed | - | of a change that did not come about: removed |
+//!
+//! Cutting loses nothing that counts: the WAL is released only behind what was synced here, and is
+//! replayed from the mark. Every step may be repeated after a crash (N10, F9).
+//! Must not know: what a record means.
+
+use super::flush::{self, Flush};
+use super::frame::{self, Kind, Mark};
+use super::manifest::{self, Listed, Manifest};
+use super::record::{AppliedMark, Location, Recovered};
+use super::scan::{Opened, Scanner, Step};
+use super::seal;
+use super::segment::{self, HEADER_BYTES, Segment};
+use super::shared::{Progress, Rows, Shared, View, note_row};
+use super::tail::Tail;
+use super::watermark::{self, Durable};
+use super::{Options, RevisionLog, snapshot};
+use crate::error::Error;
+use crate::space::segment_bytes_max;
+use quorate_base::env::locks::{Condvar, Mutex, RwLock};
+use quorate_base::env::threads::spawn;
+use quorate_base::env::{Disk, File, OpenMode};
+use quorate_raft::{LogIndex, mark};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// What the visit gathers for the log itself.
+#[derive(Default)]
+struct Gathered {
+    rows: Rows,
+    /// Records of rows that have newer ones.
+    dead: Vec<Location>,
+    compacted: u64,
+    mark: Option<AppliedMark>,
+    segments: BTreeMap<u32, Arc<Segment>>,
+}
+
+impl Gathered {
+    fn visit(&mut self, found: Recovered<'_>, at: Location, visit: &mut dyn FnMut(Recovered<'_>)) {
+        match found {
+            Recovered::Meta { kind, key, bytes } => {
+                self.dead
+                    .extend(note_row(&mut self.rows, kind, key, at, bytes.is_empty()));
+            }
+            Recovered::Compaction { revision, .. } => self.compacted = self.compacted.max(revision),
+            Recovered::Put { .. } | Recovered::Delete { .. } | Recovered::DeleteRange { .. } => {}
+        }
+        visit(found);
+    }
+
+    fn add(&mut self, dir: &str, id: u32, nonce: u64, len: u64) {
+        self.segments
+            .insert(id, Arc::new(Segment::new(dir, id, nonce, len)));
+    }
+}
+
+pub(super) fn open(
+    disk: Arc<dyn Disk>,
+    dir: &str,
+    mut options: Options,
+    visit: &mut dyn FnMut(Recovered<'_>),
+) -> Result<(RevisionLog, super::Opened), Error> {
+    let space = disk.space().map_err(Error::read(dir))?;
+    options.segment_bytes = options
+        .segment_bytes
+        .min(segment_bytes_max(space.total_bytes));
+    disk.create_dir(dir).map_err(Error::write("create", dir))?;
+    let parent = dir.rsplit_once('/').map_or("", |(parent, _)| parent);
+    disk.sync_dir(parent)
+        .map_err(Error::write("sync", parent))?;
+    // A manifest that a killed process has renamed may have its name in the cache alone. It is
+    // relied on from here: what it does not list is removed.
+    disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+    let manifest = match Manifest::read(disk.as_ref(), dir)? {
+        Some(manifest) => manifest,
+        None => create(disk.as_ref(), dir, options.identity)?,
+    };
+    let mut gathered = Gathered::default();
+    for listed in manifest.sealed() {
+        visit_sealed(disk.as_ref(), dir, listed, &mut gathered, visit)?;
+    }
+    let (watermark, claim) = watermark::open(disk.as_ref(), dir)?;
+    let active = *manifest.active();
+    let (file, end) = open_active(disk.as_ref(), dir, active, claim, &mut gathered, visit)?;
+    let mark = gathered
+        .mark
+        .or(manifest.installed.as_ref().map(|i| i.mark))
+        .unwrap_or_default();
+    // Only now, when everything is known to be whole, are left-overs removed.
+    manifest::remove_orphans(disk.as_ref(), dir, &manifest.segments)?;
+    snapshot::remove_left_overs(disk.as_ref(), dir, mark)?;
+    let Listed { id, nonce, .. } = active;
+    gathered.add(dir, id, nonce, end);
+    let opened = super::Opened {
+        mark,
+        installed: manifest.installed.clone(),
+    };
+    let flush = Flush {
+        file,
+        id,
+        nonce,
+        written: end,
+        watermark,
+    };
+    Ok((
+        assemble(disk, dir, options, manifest, flush, gathered, mark),
+        opened,
+    ))
+}
+
+fn assemble(
+    disk: Arc<dyn Disk>,
+    dir: &str,
+    options: Options,
+    manifest: Manifest,
+    flush: Flush,
+    gathered: Gathered,
+    mark: AppliedMark,
+) -> RevisionLog {
+    let Gathered {
+        rows,
+        dead,
+        compacted,
+        segments,
+        ..
+    } = gathered;
+    let (id, end) = (flush.id, flush.written);
+    let active = Arc::clone(&segments[&id]);
+    let progress = Progress {
+        allowed: mark.applied.index,
+        synced: mark,
+        synced_compaction: compacted,
+        appended_compaction: compacted,
+        ..Progress::default()
+    };
+    let view = View {
+        tail: Tail::new(id, end),
+        segments,
+        epoch: Arc::new(()),
+        retired: VecDeque::new(),
+    };
+    let gone = rows.values().filter(|row| row.gone).map(|row| row.newest);
+    for location in dead.into_iter().chain(gone) {
+        let bytes = u64::from(location.disk_bytes());
+        view.segments[&location.segment()]
+            .dead
+            .fetch_add(bytes, Ordering::Relaxed);
+    }
+    let shared = Arc::new(Shared {
+        disk,
+        dir: dir.to_owned(),
+        options,
+        view: RwLock::new(view),
+        progress: Mutex::new(progress),
+        wake: Condvar::new(),
+        flush: Mutex::new(flush),
+        next_segment: AtomicU32::new(manifest.next_segment),
+        manifest: Mutex::new(manifest),
+        handles: super::read::Handles::default(),
+        recent: super::recent::Recent::default(),
+        failure: OnceLock::new(),
+        damage: OnceLock::new(),
+        suspicion: AtomicBool::new(false),
+        rows: Mutex::new(rows),
+    });
+    RevisionLog::assemble(shared, active, end, mark, compacted)
+}
+
+/// Creates the log in an empty directory. A crash leaves nothing that a repetition minds.
+fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> {
+    for name in disk.list(dir).map_err(Error::read(dir))? {
+        let Some(id) = segment::number(&name) else {
+            continue;
+        };
+        let path = format!("{dir}/{name}");
+        let file = disk
+            .open(&path, OpenMode::ReadOnly)
+            .map_err(Error::read(&path))?;
+        // A first segment without its manifest is of a crash right here, and holds no record yet.
+        if file.len().map_err(Error::read(&path))? > HEADER_BYTES {
+            let (path, what) = (
+                manifest::path(dir),
+                "manifest of the segments that are there",
+            );
+            return Err(Error::Corrupt {
+                path,
+                segment: id,
+                offset: 0,
+                what,
+            });
+        }
+    }
+    manifest::remove_orphans(disk, dir, &[])?;
+    let nonce = segment::nonce(identity, 1);
+    segment::create(disk, &segment::path(dir, 1), 1, nonce)?;
+    disk.sync_dir(dir).map_err(Error::write("sync", dir))?;
+    let segments = vec![Listed {
+        id: 1,
+        nonce,
+        len: 0,
+        compacted_at: 0,
+    }];
+    let mut manifest = Manifest {
+        next_segment: 2,
+        segments,
+        ..Manifest::default()
+    };
+    manifest.write(disk, dir)?;
+    Ok(manifest)
+}
+
+/// Opens a listed segment's file and checks that it is the one listed.
+pub(super) fn open_listed(
+    disk: &dyn Disk,
+    path: &str,
+    listed: &Listed,
+    mode: OpenMode,
+) -> Result<Box<dyn File>, Error> {
+    let corrupt = |what| Error::Corrupt {
+        path: path.to_owned(),
+        segment: listed.id,
+        offset: 0,
+        what,
+    };
+    if !disk.exists(path).map_err(Error::read(path))? {
+        mark!("history: a segment is missing");
+        return Err(corrupt("segment, which is missing"));
+    }
+    let file = disk.open(path, mode).map_err(Error::read(path))?;
+    // The number in the header is the one at creation, on another member perhaps.
+    let (_, nonce) = segment::read_header(file.as_ref(), path, listed.id)?;
+    match nonce == listed.nonce {
+        true => Ok(file),
+        false => Err(corrupt("segment, which is another one")),
+    }
+}
+
+fn visit_sealed(
+    disk: &dyn Disk,
+    dir: &str,
+    listed: &Listed,
+    gathered: &mut Gathered,
+    visit: &mut dyn FnMut(Recovered<'_>),
+) -> Result<(), Error> {
+    let path = segment::path(dir, listed.id);
+    let file = open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
+    let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+    let len = file.len().map_err(Error::read(&path))?;
+    if len != listed.len {
+        return Err(opened.corrupt(len.min(listed.len), "length of a sealed segment"));
+    }
+    let trailer = segment::sealed_trailer(&opened, len)?;
+    seal::visit_index(&opened, &trailer, &mut |found, at| {
+        gathered.visit(found, at, visit)
+    })?;
+    gathered.mark = trailer.last_mark.or(gathered.mark);
+    gathered.add(dir, listed.id, listed.nonce, len);
+    Ok(())
+}
+
+/// Opens the last segment, cuts what is torn or a footer, and reports its records. Answers where to
+/// go on; all before is durable.
+fn open_active(
+    disk: &dyn Disk,
+    dir: &str,
+    listed: Listed,
+    claim: Option<Durable>,
+    gathered: &mut Gathered,
+    visit: &mut dyn FnMut(Recovered<'_>),
+) -> Result<(Box<dyn File>, u64), Error> {
+    let path = segment::path(dir, listed.id);
+    let file = open_listed(disk, &path, &listed, OpenMode::Existing)?;
+    // What a killed process left in the page cache becomes durable or fails loudly; then the
+    // device is asked, not the cache (W6).
+    file.sync_all().map_err(Error::write("sync", &path))?;
+    file.drop_cache(0, 0).map_err(Error::read(&path))?;
+    let len = file.len().map_err(Error::read(&path))?;
+    let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+    let proved = Durable::proved_of(claim, listed.nonce);
+    let tail = examine_tail(&opened, len, proved)?;
+    visit_tail(&opened, tail.end, &mut |found, at| {
+        gathered.visit(found, at, visit)
+    })?;
+    gathered.mark = tail.mark.or(gathered.mark);
+    if tail.end < len {
+        mark!("history: a torn end is cut off");
+        file.set_len(tail.end).map_err(Error::write("cut", &path))?;
+        file.sync_all().map_err(Error::write("sync", &path))?;
+    }
+    Ok((file, tail.end))
+}
+
+/// Reports the records of an unsealed segment up to `end`, which must have been examined.
+pub(super) fn visit_tail(
+    segment: &Opened<'_>,
+    end: u64,
+    visit: &mut dyn FnMut(Recovered<'_>, Location),
+) -> Result<(), Error> {
+    let mut scanner = segment.scan(HEADER_BYTES, end);
+    while let Some(found) = scanner.frame()? {
+        if found.header.kind != Kind::Mark {
+            let frame_len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
+            let at = Location::new(segment.id, found.offset, frame_len);
+            let record = seal::recovered(&found.header, found.body(), at);
+            let corrupt = || segment.corrupt(found.offset, "body of a record");
+            visit(record.ok_or_else(corrupt)?, at);
+        }
+    }
+    Ok(())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct WholeTail {
+    pub mark: Option<AppliedMark>,
+    pub end: u64,
+    pub records: u64,
+    pub marks: u64,
+    /// Where the first bad frame stands, if there is one.
+    pub torn_at: Option<u64>,
+}
+
+/// Finds the last complete mark of an unsealed segment, of which `proved` bytes are known to have
+/// been durable. Damage before what is proved, here or further on, is an error.
+pub(super) fn examine_tail(
+    segment: &Opened<'_>,
+    len: u64,
+    mut proved: u64,
+) -> Result<WholeTail, Error> {
+    let mut tail = WholeTail {
+        mark: None,
+        end: HEADER_BYTES,
+        records: 0,
+        marks: 0,
+        torn_at: None,
+    };
+    let mut batch = Batch::default();
+    let mut scanner = segment.scan(HEADER_BYTES, len);
+    let bad = loop {
+        match scanner.next()? {
+            Step::End => break None,
+            Step::Bad { what } => break Some(what),
+            Step::Frame(found) => match found.header.kind {
+                Kind::Index | Kind::Chunks => {
+                    mark!("history: a seal was interrupted");
+                    // A footer is begun only once all records before it are durable.
+                    proved = proved.max(found.offset);
+                    break None;
+                }
+                Kind::Mark => {
+                    let mark = frame::decode_mark(found.body());
+                    let Some(mark) = mark.filter(|mark| batch.is_ended_by(mark)) else {
+                        return Err(segment.corrupt(found.offset, "checksum of an apply batch"));
+                    };
+                    proved = proved.max(mark.synced);
+                    tail.mark = Some(mark.said);
+                    tail.end = found.offset + found.bytes.len() as u64;
+                    tail.records += u64::from(batch.records);
+                    tail.marks += 1;
+                    batch = Batch::default();
+                }
+                _ => batch.add(found.header.body_crc),
+            },
+        }
+    };
+    let position = scanner.position();
+    if bad.is_some() {
+        tail.torn_at = Some(position);
+        proved = proved.max(proof_beyond(&mut scanner)?);
+    }
+    // `end` is what is kept. Marks are what is synced up to, so that keeping less than what is
+    // proved means that something before `proved` is bad or missing.
+    if tail.end < proved {
+        mark!("history: synced bytes are damaged");
+        let what = bad.unwrap_or("bytes written before, which are missing");
+        return Err(segment.corrupt(position, what));
+    }
+    Ok(tail)
+}
+
+/// Scans on behind a bad frame (W3): how much do later marks and footers prove to have been
+/// durable? A later whole record proves nothing: a disk may keep the second of two unsynced writes.
+fn proof_beyond(scanner: &mut Scanner<'_>) -> Result<u64, Error> {
+    let mut proved = 0;
+    while scanner.resume()? {
+        while let Step::Frame(found) = scanner.next()? {
+            let body = found.body();
+            match found.header.kind {
+                Kind::Mark => {
+                    proved = frame::decode_mark(body).map_or(proved, |m| proved.max(m.synced));
+                }
+                Kind::Index | Kind::Chunks => {
+                    proved = seal::data_end(body).map_or(proved, |end| proved.max(end));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(proved)
+}
+
+/// Sums up an apply batch, when it is written and when it is read back.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Batch {
+    pub records: u32,
+    /// Checksum over their body checksums.
+    pub crc: u32,
+}
+
+impl Batch {
+    pub fn add(&mut self, body_crc: u32) {
+        self.records += 1;
+        self.crc = crc32c::crc32c_append(self.crc, &body_crc.to_le_bytes());
+    }
+
+    fn is_ended_by(&self, mark: &Mark) -> bool {
+        self.records == mark.records && self.crc == mark.batch_crc
+    }
+}
+
+impl RevisionLog {
+    fn assemble(
+        shared: Arc<Shared>,
+        active: Arc<Segment>,
+        end: u64,
+        mark: AppliedMark,
+        compacted: u64,
+    ) -> Self {
+        let flusher = shared.options.background.then(|| {
+            let shared = Arc::clone(&shared);
+            spawn("revision-log", move || flush::run(&shared))
+                .expect("a process that cannot start its flusher cannot run")
+        });
+        let (frame, batch) = (Vec::new(), Batch::default());
+        Self {
+            shared,
+            active,
+            end,
+            frame,
+            batch,
+            mark,
+            compacted,
+            flusher,
+        }
+    }
+
+    /// Lets marks up to this log index become durable, and no later ones (W10). It may go back:
+    /// where the log is cut, what it holds durably ends earlier than before. To be called before
+    /// such a mark is set.
+    pub fn allow_durable(&self, up_to: LogIndex) {
+        let mut progress = self.shared.progress.lock();
+        progress.allowed = up_to;
+        let wake = progress.idle;
+        drop(progress);
+        if wake {
+            self.shared.wake.notify_one();
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Reading a segment from front to back, frame by frame, with every checksum verified.
+//!
+//! Memory is bounded: one buffer of [`READ_BYTES`], or of the longest frame.
+//! Must not know: what a frame means, what to do about a bad one (`recover.rs` decides).
+
+use super::frame::{self, ALIGN_BYTES, Header};
+use crate::error::Error;
+use quorate_base::env::{File, read_full};
+
+const READ_BYTES: usize = 1 << 20;
+
+/// A segment file that is open, and how it is called.
+#[derive(Clone, Copy)]
+pub(super) struct Opened<'f> {
+    pub file: &'f dyn File,
+    pub path: &'f str,
+    pub id: u32,
+    pub nonce: u64,
+}
+
+impl<'f> Opened<'f> {
+    pub fn new(file: &'f dyn File, path: &'f str, id: u32, nonce: u64) -> Self {
+        Self {
+            file,
+            path,
+            id,
+            nonce,
+        }
+    }
+
+    pub fn corrupt(&self, offset: u64, what: &'static str) -> Error {
+        Error::Corrupt {
+            path: self.path.to_owned(),
+            segment: self.id,
+            offset,
+            what,
+        }
+    }
+
+    /// Reads the frames from `from` up to `limit`.
+    pub fn scan(&self, from: u64, limit: u64) -> Scanner<'f> {
+        Scanner {
+            segment: *self,
+            limit,
+            position: from,
+            buffer: Vec::new(),
+            buffer_start: from,
+        }
+    }
+}
+
+pub(super) struct Scanner<'f> {
+    segment: Opened<'f>,
+    limit: u64,
+    position: u64,
+    /// Bytes of the file from `buffer_start` on.
+    buffer: Vec<u8>,
+    buffer_start: u64,
+}
+
+pub(super) struct Frame<'b> {
+    pub offset: u64,
+    pub header: Header,
+    /// All its bytes: header, body, padding.
+    pub bytes: &'b [u8],
+}
+
+impl<'b> Frame<'b> {
+    pub fn body(&self) -> &'b [u8] {
+        &self.bytes[frame::HEADER_BYTES..][..self.header.body_len as usize]
+    }
+}
+
+pub(super) enum Step<'b> {
+    Frame(Frame<'b>),
+    /// Not a frame of this segment.
+    Bad {
+        what: &'static str,
+    },
+    End,
+}
+
+impl Scanner<'_> {
+    /// Where the next frame starts; after a bad one, where that is.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// The next frame; `None` at the limit. A bad one is damage.
+    pub fn frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
+        let (segment, at) = (self.segment, self.position);
+        match self.next()? {
+            Step::Frame(frame) => Ok(Some(frame)),
+            Step::Bad { what } => Err(segment.corrupt(at, what)),
+            Step::End => Ok(None),
+        }
+    }
+
+    pub fn next(&mut self) -> Result<Step<'_>, Error> {
+        let offset = self.position;
+        let left = usize::try_from(self.limit - offset).unwrap_or(usize::MAX);
+        if left == 0 {
+            return Ok(Step::End);
+        }
+        let nonce = self.segment.nonce;
+        let head = self.fill(offset, frame::HEADER_BYTES.min(left))?;
+        let Some(header) = frame::decode_header(head, nonce, offset) else {
+            return Ok(Step::Bad {
+                what: "frame header",
+            });
+        };
+        let frame_len = header.frame_len();
+        if frame_len > left {
+            return Ok(Step::Bad {
+                what: "frame that runs past the end",
+            });
+        }
+        let bytes = self.fill(offset, frame_len)?;
+        if bytes.len() < frame_len {
+            return Ok(Step::Bad {
+                what: "frame that runs past the end",
+            });
+        }
+        if !frame::body_is_whole(&header, &bytes[frame::HEADER_BYTES..], nonce, offset) {
+            return Ok(Step::Bad {
+                what: "checksum of a frame",
+            });
+        }
+        self.position = offset + frame_len as u64;
+        // Borrowed again: the position could not move while `bytes` was held.
+        let at = (offset - self.buffer_start) as usize;
+        Ok(Step::Frame(Frame {
+            offset,
+            header,
+            bytes: &self.buffer[at..at + frame_len],
+        }))
+    }
+
+    /// Goes on behind a bad position: to the next place on the grid where a frame header stands
+    /// that is whole. False when there is none.
+    pub fn resume(&mut self) -> Result<bool, Error> {
+        loop {
+            self.position += ALIGN_BYTES;
+            let offset = self.position;
+            if offset + frame::HEADER_BYTES as u64 > self.limit {
+                self.position = self.limit;
+                return Ok(false);
+            }
+            let nonce = self.segment.nonce;
+            let head = self.fill(offset, frame::HEADER_BYTES)?;
+            if frame::decode_header(head, nonce, offset).is_some() {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// `len` bytes from `offset`, fewer at the end of the file.
+    fn fill(&mut self, offset: u64, len: usize) -> Result<&[u8], Error> {
+        let buffered = self.buffer_start..self.buffer_start + self.buffer.len() as u64;
+        if offset < buffered.start || offset + len as u64 > buffered.end {
+            let left = usize::try_from(self.limit - offset).unwrap_or(usize::MAX);
+            self.buffer.resize(len.max(READ_BYTES).min(left), 0);
+            let read = read_full(self.segment.file, &mut self.buffer, offset);
+            self.buffer
+                .truncate(read.map_err(Error::read(self.segment.path))?);
+            self.buffer_start = offset;
+        }
+        let at = (offset - self.buffer_start) as usize;
+        Ok(&self.buffer[at..(at + len).min(self.buffer.len())])
+    }
+}

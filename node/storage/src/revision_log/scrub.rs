@@ -1,0 +1,125 @@
+//! Scrubbing: reading sealed segments again, so that damage is found before somebody needs what is
+//! damaged, and while other members still have it whole.
+//!
+//! A pass reads every sealed segment once, in steps that the caller paces. Segments that compaction
+//! makes or takes away meanwhile are read or passed over. The segment being appended to is read at
+//! every start.
+//! Must not know: how fast to go, what is done about damage.
+
+use super::manifest::Listed;
+use super::read::LogReader;
+use super::recover;
+use super::scan::Opened;
+use super::segment::{self, HEADER_BYTES, TRAILER_BYTES};
+use super::shared::Shared;
+use crate::error::Error;
+use quorate_base::env::OpenMode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A place that cannot be read so many times in a row is damaged, though nothing was read.
+const FAILURES_MAX: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scrubbed {
+    /// So many bytes were read and are whole; there is more.
+    Read(u64),
+    /// The pass has ended; the next step begins another one.
+    Finished,
+}
+
+pub struct Scrubber {
+    shared: Arc<Shared>,
+    /// Segments read in this pass, by nonce.
+    read: BTreeSet<u64>,
+    /// The segment being read, and where the next frame starts.
+    at: (u64, u64),
+    failures: u32,
+}
+
+impl Scrubber {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            read: BTreeSet::new(),
+            at: (0, 0),
+            failures: 0,
+        }
+    }
+
+    /// Whether a reader could not read something since this was last asked: a reason to begin a
+    /// pass early.
+    pub fn take_suspicion(&self) -> bool {
+        self.shared.suspicion.swap(false, Ordering::AcqRel)
+    }
+
+    /// Reads and verifies about `budget_bytes`.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] for damage, which [`LogReader::damage`] tells from then on. Others when
+    /// something could not be read: the next step tries again, and if that goes on it is damage
+    /// too.
+    pub fn step(&mut self, budget_bytes: u64) -> Result<Scrubbed, Error> {
+        // Compaction removes no file that a pin may need.
+        let _pin = LogReader::new(Arc::clone(&self.shared)).pin();
+        let next = {
+            let manifest = self.shared.manifest.lock();
+            let mut sealed = manifest.sealed().iter();
+            sealed
+                .find(|listed| !self.read.contains(&listed.nonce))
+                .copied()
+        };
+        let Some(listed) = next else {
+            self.read.clear();
+            return Ok(Scrubbed::Finished);
+        };
+        if self.at.0 != listed.nonce {
+            self.at = (listed.nonce, HEADER_BYTES);
+        }
+        let mut scrubbed = self.read_on(&listed, budget_bytes);
+        self.failures = if scrubbed.is_ok() {
+            0
+        } else {
+            self.failures + 1
+        };
+        if self.failures >= FAILURES_MAX {
+            scrubbed = Err(Error::Corrupt {
+                path: segment::path(&self.shared.dir, listed.id),
+                segment: listed.id,
+                offset: self.at.1,
+                what: "bytes, which the device cannot read",
+            });
+        }
+        if let Err(error @ Error::Corrupt { .. }) = &scrubbed {
+            self.shared.note_damage(error);
+        }
+        scrubbed
+    }
+
+    fn read_on(&mut self, listed: &Listed, budget_bytes: u64) -> Result<Scrubbed, Error> {
+        let (disk, from) = (self.shared.disk.as_ref(), self.at.1);
+        let path = segment::path(&self.shared.dir, listed.id);
+        let file = recover::open_listed(disk, &path, listed, OpenMode::ReadOnly)?;
+        let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
+        let records_end = listed.len.saturating_sub(TRAILER_BYTES);
+        if from == HEADER_BYTES {
+            // The device is asked, not the cache.
+            file.drop_cache(0, 0).map_err(Error::read(&path))?;
+            segment::sealed_trailer(&opened, listed.len)?;
+        }
+        let mut scanner = opened.scan(from, records_end);
+        loop {
+            let at = scanner.position();
+            if at >= from + budget_bytes {
+                self.at.1 = at;
+                return Ok(Scrubbed::Read(at - from));
+            }
+            if scanner.frame()?.is_none() {
+                self.read.insert(listed.nonce);
+                self.at.1 = HEADER_BYTES;
+                return Ok(Scrubbed::Read(at - from));
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! State that the appender, readers, the flusher and the compactor share, and who guards what.
+//!
+//! | Guarded by | What | Held for |
+//! |---|---|---|
+//! | `view` | memory tail, known segments, pins | a copy of at most one chunk; never IO |
+//! | `progress` | marks to flush, limits, what is synced | a few instructions |
+//! | `flush` | the file being written | writes and syncs of the tail |
+//! | `manifest` | the list of segments on disk | writing it: a few syncs |
+//!
+//! Taken in the order `flush`, `manifest`, `view`, `progress`; the appender takes only the last
+//! two.
+
+use super::flush::Flush;
+use super::manifest::Manifest;
+use super::read::Handles;
+use super::recent::Recent;
+use super::record::{AppliedMark, Location, MetaKind};
+use super::segment::Segment;
+use super::tail::Tail;
+use super::{Options, Sizes};
+use crate::error::Error;
+use quorate_base::env::Disk;
+use quorate_base::env::locks::{Condvar, Mutex, RwLock};
+use quorate_raft::LogIndex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+
+pub(super) struct Shared {
+    pub disk: Arc<dyn Disk>,
+    pub dir: String,
+    pub options: Options,
+    pub view: RwLock<View>,
+    pub progress: Mutex<Progress>,
+    /// Wakes the flusher when `progress` changed.
+    pub wake: Condvar,
+    pub flush: Mutex<Flush>,
+    pub manifest: Mutex<Manifest>,
+    /// Number of the next segment, unique for the life of the directory.
+    pub next_segment: AtomicU32,
+    pub handles: Handles,
+    pub recent: Recent,
+    pub failure: OnceLock<String>,
+    /// Text of the first damage that anybody has found: a reader, the scrub, a snapshot.
+    pub damage: OnceLock<String>,
+    /// A read has failed, though nothing was found damaged: the scrub is to look.
+    pub suspicion: AtomicBool,
+    pub rows: Mutex<Rows>,
+}
+
+pub(super) struct View {
+    pub tail: Tail,
+    /// Every segment that a location may name, retired ones included.
+    pub segments: BTreeMap<u32, Arc<Segment>>,
+    /// Held by every pin taken since the last retirement.
+    pub epoch: Arc<()>,
+    /// Segments that left the log, with the epoch of the pins that may still need them.
+    pub retired: VecDeque<(Arc<()>, Vec<u32>)>,
+}
+
+/// A mark in the tail, to be flushed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MarkPoint {
+    pub segment: u32,
+    pub end: u64,
+    pub said: AppliedMark,
+    pub compacted: u64,
+    /// The segment ends here: seal it, and go on in this one.
+    pub next: Option<u32>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Marks not yet durable, oldest first. Bounded: each has taken bytes of the bounded tail.
+    pub marks: VecDeque<MarkPoint>,
+    /// Marks up to this index may become durable (W10).
+    pub allowed: LogIndex,
+    pub synced: AppliedMark,
+    pub synced_compaction: u64,
+    /// The newest compacted revision that was appended, durable or not.
+    pub appended_compaction: u64,
+    /// The flusher waits for something to write, rather than for more of it.
+    pub idle: bool,
+    pub hurry: bool,
+    pub stop: bool,
+}
+
+/// One opaque row: where its newest record stands, and how many there are.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Row {
+    pub newest: Location,
+    pub gone: bool,
+    /// Records of this row on disk or in the tail, the newest included. A record that says "gone"
+    /// may go only when it is the last one, else an older record would come back to life.
+    pub copies: u32,
+}
+
+pub(super) type Rows = BTreeMap<RowName, Row>;
+
+/// Kind, the first bytes of the key as a number, and the rest. Most rows are those of leases: these
+/// are compared without following a pointer, and IDs that were granted together are neighbours.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RowName(MetaKind, Option<u64>, Box<[u8]>);
+
+impl RowName {
+    pub fn new(kind: MetaKind, key: &[u8]) -> Self {
+        match key.split_first_chunk() {
+            Some((first, rest)) => Self(kind, Some(u64::from_le_bytes(*first)), rest.into()),
+            None => Self(kind, None, key.into()),
+        }
+    }
+}
+
+/// Notes that a record of a row was found or appended. Answers where the one before stands: nobody
+/// needs that any more.
+pub(super) fn note_row(
+    rows: &mut Rows,
+    kind: MetaKind,
+    key: &[u8],
+    newest: Location,
+    gone: bool,
+) -> Option<Location> {
+    let first = Row {
+        newest,
+        gone,
+        copies: 0,
+    };
+    let row = rows.entry(RowName::new(kind, key)).or_insert(first);
+    let before = std::mem::replace(
+        row,
+        Row {
+            copies: row.copies + 1,
+            ..first
+        },
+    );
+    (before.copies > 0).then_some(before.newest)
+}
+
+impl Shared {
+    pub fn check(&self) -> Result<(), Error> {
+        match self.failure.get() {
+            Some(first) => Err(Error::Stopped {
+                first: first.clone(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Ends the log after an error, whatever it is: nothing is written any more, and the owner sees
+    /// why. Answers what everybody is told from now on.
+    pub fn end(&self, error: &Error) -> Error {
+        let first = error.to_string();
+        if self.failure.set(first.clone()).is_ok() {
+            tracing::error!(%error, "revision log: nothing more is written, the member must stop");
+        }
+        Error::Stopped { first }
+    }
+
+    pub fn note_damage(&self, error: &Error) {
+        if self.damage.set(error.to_string()).is_ok() {
+            tracing::error!(%error, "stored history of this member is damaged");
+        }
+    }
+
+    pub fn note_unreadable(&self, error: &Error) {
+        match error {
+            Error::Corrupt { .. } => self.note_damage(error),
+            // The device may be able to read it the next time.
+            Error::Read { .. } => self.suspect_damage(),
+            _ => {}
+        }
+    }
+
+    pub fn suspect_damage(&self) {
+        self.suspicion.store(true, Ordering::Release);
+    }
+
+    pub fn allocate_segment(&self) -> u32 {
+        let id = self.next_segment.fetch_add(1, Ordering::Relaxed);
+        assert!(id < u32::MAX, "segment numbers are used up");
+        id
+    }
+
+    pub fn is_synced(&self, location: Location) -> bool {
+        let view = self.view.read();
+        let segment = view.segments.get(&location.segment());
+        segment.is_some_and(|s| location.end() <= s.synced.load(Ordering::Acquire))
+    }
+
+    pub fn synced_bytes(&self, id: u32) -> u64 {
+        self.view.read().segments[&id]
+            .synced
+            .load(Ordering::Acquire)
+    }
+
+    pub fn note_dead(&self, location: Location) {
+        let view = self.view.read();
+        if let Some(segment) = view.segments.get(&location.segment()) {
+            segment
+                .dead
+                .fetch_add(u64::from(location.disk_bytes()), Ordering::Relaxed);
+        }
+    }
+
+    pub fn sizes(&self) -> Sizes {
+        let view = self.view.read();
+        let mut sizes = Sizes {
+            total: view.tail.bytes(),
+            in_use: view.tail.bytes(),
+            dead_always: 2 * self.options.segment_bytes,
+        };
+        for segment in view.segments.values().filter(|s| !s.is_retired()) {
+            let len = segment.len.load(Ordering::Relaxed);
+            let dead = segment.dead.load(Ordering::Relaxed);
+            sizes.total += len;
+            sizes.in_use += len.saturating_sub(dead);
+        }
+        sizes
+    }
+}

@@ -1,0 +1,224 @@
+//! The memory tail and the flusher: what is readable when, and what becomes durable when.
+
+use super::harness::{Machine, small};
+use crate::revision_log::tail::Tail;
+use crate::revision_log::{Flushed, Options};
+use quorate_base::env::sim::{Loss, SimDisk};
+use quorate_raft::LogIndex;
+
+#[test]
+fn a_record_is_readable_before_its_batch_ends_and_after_it_is_flushed() {
+    let mut machine = Machine::open(&SimDisk::new(0)).unwrap();
+    let location = machine.put("a", b"in memory");
+    machine.check_values();
+    machine.mark();
+    machine.flush().unwrap();
+    assert_eq!(machine.log.tail_bytes(), 0);
+    assert_eq!(
+        machine.log.read(location).unwrap().value(),
+        &b"in memory"[..]
+    );
+}
+
+#[test]
+fn a_record_of_a_rewritten_segment_is_not_looked_for_in_an_earlier_one() {
+    let mut tail = Tail::new(1, 320);
+    tail.push(&mut vec![1; 64]);
+    tail.roll(2, 64);
+    assert_eq!(tail.get(1, 320, 64).unwrap(), vec![1; 64]);
+    // Segment 9 was written by compaction; the chunk before it in order begins further back.
+    assert_eq!(tail.get(9, 64, 64), None);
+}
+
+#[test]
+fn appending_and_marking_touch_no_disk() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    let before = disk.operations();
+    for _ in 0..100 {
+        machine.put("key", &[7; 100]);
+        machine.mark();
+    }
+    assert_eq!(disk.operations(), before);
+}
+
+#[test]
+fn w10_nothing_beyond_what_the_wal_holds_becomes_durable() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    for round in 0..8u8 {
+        machine.put("key", &[round; 100]);
+        machine.mark();
+    }
+    assert_eq!(machine.log.flush_step().unwrap(), Flushed::Idle);
+    machine.log.allow_durable(LogIndex(3));
+    while machine.log.flush_step().unwrap() == Flushed::Worked {}
+    assert_eq!(machine.log.synced().index, LogIndex(3));
+    drop(machine);
+    disk.lose_power(Loss::Nothing);
+    assert_eq!(
+        Machine::open(&disk).unwrap().opened.mark.applied.index,
+        LogIndex(3)
+    );
+}
+
+#[test]
+fn w10_what_may_become_durable_ends_earlier_once_the_log_is_cut() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.log.allow_durable(LogIndex(5));
+    machine.log.allow_durable(LogIndex(1));
+    for key in ["in the log", "in its place are others yet"] {
+        machine.put(key, b"1");
+        machine.mark();
+    }
+    while machine.log.flush_step().unwrap() == Flushed::Worked {}
+    assert_eq!(machine.log.synced().index, LogIndex(1));
+}
+
+#[test]
+fn f12_what_has_no_room_waits_in_memory_and_becomes_durable_later() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.put("before", b"1");
+    machine.mark();
+    machine.flush().unwrap();
+    disk.set_full(true);
+    // More than a segment.
+    for round in 0..8u8 {
+        machine.put("key", &[round; 100]);
+        machine.mark();
+    }
+    machine.log.allow_durable(LogIndex(machine.applied));
+    for _ in 0..3 {
+        assert_eq!(machine.log.flush_step().unwrap(), Flushed::NoRoom);
+    }
+    assert_eq!(machine.log.failure(), None);
+    assert_eq!(machine.log.synced().index, LogIndex(1));
+    machine.check_values();
+    disk.set_full(false);
+    machine.flush().unwrap();
+    let expected = machine.index.plain();
+    drop(machine);
+    assert_eq!(Machine::open(&disk).unwrap().index.plain(), expected);
+}
+
+#[test]
+fn f12_the_log_opens_on_a_full_disk_wherever_the_end_of_a_segment_was_cut_short() {
+    let work = |disk: &SimDisk| {
+        let mut machine = Machine::open(disk)?;
+        // Longer than a segment.
+        machine.put("key", &[7; 600]);
+        machine.mark();
+        machine.flush()
+    };
+    let new = SimDisk::new(0);
+    drop(Machine::open(&new).unwrap());
+    let whole = new.fork(0);
+    work(&whole).unwrap();
+    for stop in 0..whole.operations() - new.operations() {
+        let disk = new.fork(0);
+        disk.stop_after(stop);
+        work(&disk).unwrap_err();
+        disk.lose_power(Loss::Nothing);
+        disk.set_full(true);
+        let machine = Machine::open(&disk).unwrap_or_else(|error| panic!("{stop}: {error}"));
+        machine.check_values();
+    }
+}
+
+#[test]
+fn a_batch_without_a_mark_does_not_survive() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.put("a", b"1");
+    machine.mark();
+    machine.put("b", b"2");
+    machine.flush().unwrap();
+    drop(machine);
+    let machine = Machine::open(&disk).unwrap();
+    assert_eq!(machine.index.keys.keys().collect::<Vec<_>>(), [b"a"]);
+}
+
+#[test]
+fn a_full_tail_asks_for_a_pause_and_a_flush_ends_it() {
+    let options = Options {
+        tail_bytes_max: 1000,
+        ..small()
+    };
+    let mut machine = Machine::open_with(&SimDisk::new(0), options).unwrap();
+    while !machine.log.is_over_limit() {
+        machine.put("key", &[1; 64]);
+        machine.mark();
+    }
+    assert!(machine.log.tail_bytes() > 1000);
+    machine.flush().unwrap();
+    assert!(!machine.log.is_over_limit());
+    machine.check_values();
+}
+
+#[test]
+fn f04_a_failed_write_is_final() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.put("a", b"1");
+    machine.mark();
+    disk.stop_after(1); // the write succeeds, the sync does not
+    assert!(machine.flush().unwrap_err().is_fatal());
+    disk.lose_power(Loss::Nothing); // the disk works again: nothing is retried
+    assert!(machine.flush().unwrap_err().is_fatal());
+    assert!(machine.log.failure().unwrap().contains("sync"));
+    assert_eq!(machine.log.synced().index, LogIndex(0));
+}
+
+#[test]
+fn n05_a_segment_that_cannot_be_read_back_ends_the_log_and_its_owner_is_told() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.put("a", &[1; 60]);
+    machine.mark();
+    machine.flush().unwrap();
+    disk.flip("log/00000001.rev", 100, 0);
+    machine.put("b", &[2; 600]);
+    machine.mark();
+    assert!(machine.flush().unwrap_err().is_fatal());
+    assert!(machine.log.failure().unwrap().contains("damaged"));
+}
+
+#[test]
+fn a_record_larger_than_a_segment_is_kept_whole() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    machine.put("large", &vec![9; 700_000]);
+    machine.put("small", b"1");
+    machine.mark();
+    machine.put("next", b"2");
+    machine.mark();
+    machine.check_values();
+    machine.flush().unwrap();
+    let expected = machine.index.plain();
+    drop(machine);
+    assert_eq!(Machine::open(&disk).unwrap().index.plain(), expected);
+}
+
+#[test]
+fn the_background_thread_flushes_what_is_allowed_before_it_ends() {
+    let disk = SimDisk::new(0);
+    let options = Options {
+        background: true,
+        flush_delay_ms: 1,
+        ..small()
+    };
+    let mut machine = Machine::open_with(&disk, options).unwrap();
+    for round in 0..50u8 {
+        machine.put("key", &[round; 50]);
+        machine.mark();
+        machine.log.allow_durable(LogIndex(machine.applied));
+    }
+    let expected = machine.index.plain();
+    drop(machine);
+    disk.lose_power(Loss::Unsynced);
+    let machine = Machine::open(&disk).unwrap();
+    assert_eq!(machine.opened.mark.applied.index, LogIndex(50));
+    assert_eq!(machine.index.plain(), expected);
+}

@@ -1,0 +1,44 @@
+//! The watermark: a lazy claim of "durable up to here", outside the segments.
+//!
+//! Must not know: what the claim is used for (`recover.rs` tells torn from damaged by it).
+
+use crate::error::Error;
+use crate::twin::{Claim, Found, Small};
+use quorate_base::codec::codec;
+use quorate_base::env::{Disk, OpenMode};
+
+/// So many bytes of a segment are durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Durable {
+    pub nonce: u64,
+    pub end: u64,
+}
+
+codec! {
+    struct Durable { nonce, end }
+}
+
+impl Small for Durable {
+    const MAGIC: [u8; 7] = *b"QRT-HMK";
+}
+
+impl Durable {
+    /// How much of the segment with this nonce is proved to have been durable.
+    pub fn proved_of(claim: Option<Self>, nonce: u64) -> u64 {
+        claim.map_or(0, |claim| if claim.nonce == nonce { claim.end } else { 0 })
+    }
+}
+
+/// The nonce in a claim says whose it is.
+const ANY_OWNER: [u8; 16] = [0; 16];
+
+fn name(dir: &str) -> String {
+    format!("{dir}/WATERMARK")
+}
+
+/// Opens or creates the watermark, and answers what it claims.
+pub(super) fn open(disk: &dyn Disk, dir: &str) -> Result<(Claim<Durable>, Option<Durable>), Error> {
+    let found = Found::read(disk, &name(dir), None, OpenMode::Existing)?;
+    let claim = Claim::open(disk, &name(dir), ANY_OWNER, &found)?;
+    Ok((claim, found.newest().map(|record| record.content)))
+}

@@ -1,0 +1,82 @@
+//! How the files of a member share their volume: sizes that follow from the volume's own, and what
+//! is left free of it.
+//!
+//! On a volume of V bytes, with a quota of Q for the history, a data directory takes at most:
+//!
+//! | What | Bytes |
+//! |---|---|
+//! | log: entries for followers that lag; four spare files, two that are partly used | V/64 + 6 V/256 |
+//! | history: what is in use, half as much that is dead, two segments that are never clean | 3 Q/2 + 2 V/256 |
+//! | the same again, arriving from a leader or held for a follower | 3 Q/2 + 2 V/256 |
+//! | a segment being rewritten, another being copied | 2 V/256 |
+//! | the reserve | V/16 |
+//!
+//! So a quota of a quarter fits, and leaves an eighth to the file system itself. On a large volume
+//! all but the quota have fixed sizes. Must not know: what is in the files.
+
+use quorate_base::env::{Disk, Space};
+use std::io;
+
+/// What no segment, snapshot or rewrite ever takes: small files can be replaced at any time.
+const ALWAYS_FREE_BYTES: u64 = 1 << 20;
+/// Segments are whole blocks, two at least.
+const BLOCK_BYTES: u64 = 4096;
+
+/// Longest segment, of the log or of the history, on a volume of this size.
+pub const fn segment_bytes_max(total_bytes: u64) -> u64 {
+    let blocks = total_bytes / 256 / BLOCK_BYTES;
+    if blocks < 2 {
+        2 * BLOCK_BYTES
+    } else {
+        blocks * BLOCK_BYTES
+    }
+}
+
+/// Applied entries that the log keeps for followers that lag, on a volume of this size.
+pub fn catchup_bytes_max(total_bytes: u64) -> u64 {
+    (total_bytes / 64).min(64 << 20)
+}
+
+/// Free bytes below which nothing is taken in, on a volume of this size. The rest is for deletions,
+/// compaction, and what members do among themselves.
+pub fn reserve_bytes(total_bytes: u64) -> u64 {
+    (total_bytes / 16).min(256 << 20)
+}
+
+/// Whether there is less than the reserve, after another `bytes`.
+pub fn is_short(space: Space, bytes: u64) -> bool {
+    space.free_bytes < reserve_bytes(space.total_bytes).saturating_add(bytes)
+}
+
+/// Whether the disk has room for another `bytes`, and for small files beside them.
+pub(crate) fn has_room(disk: &dyn Disk, bytes: u64) -> io::Result<bool> {
+    Ok(disk.space()?.free_bytes >= ALWAYS_FREE_BYTES.saturating_add(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_volumes_have_small_parts_and_large_ones_those_of_fixed_size() {
+        let parts = |total| {
+            let (segment, catchup) = (segment_bytes_max(total), catchup_bytes_max(total));
+            (segment, catchup, reserve_bytes(total))
+        };
+        assert_eq!(parts(64 << 20), (256 << 10, 1 << 20, 4 << 20));
+        assert_eq!(parts(1 << 40), (4 << 30, 64 << 20, 256 << 20));
+        assert_eq!(parts(0), (8192, 0, 0), "and never none");
+    }
+
+    #[test]
+    fn a_volume_is_short_when_what_comes_would_touch_the_reserve() {
+        let space = |free_bytes| Space {
+            total_bytes: 64 << 20,
+            free_bytes,
+        };
+        assert!(!is_short(space(4 << 20), 0));
+        assert!(is_short(space(4 << 20), 1));
+        assert!(is_short(space(0), 0));
+        assert!(!is_short(Space::ENDLESS, 1 << 40));
+    }
+}

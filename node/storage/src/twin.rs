@@ -1,0 +1,464 @@
+//! A small record that is kept twice: identity, term and vote, the peers seen, watermarks.
+//!
+//! A copy says what it is, whose it is and how new, under one checksum. The two copies are files
+//! that are overwritten in place, so that a full disk keeps nobody from starting, nor from knowing
+//! its peers again. [`Twin`] writes one after the other, each synced, and what depends on the
+//! content leaves after both. So one copy that is damaged or gone is always safe: the other one
+//! holds the same, or nothing relied on the lost one yet. When both are gone, whoever keeps the
+//! record must know by other means whether there ever was one. [`Claim`] is for what is true
+//! whenever it lands, and is never synced.
+//! Must not know: what is in a record.
+//! Caveat: file systems that never overwrite (btrfs, ZFS) need room for it all the same.
+
+use super::error::{Error, IoContext, is_full};
+use quorate_base::codec::{Codec, Reader};
+use quorate_base::env::{Disk, File, OpenMode, read_full};
+use std::io;
+use std::sync::Arc;
+
+/// Ahead of the content: what it is, its version, checksum, length.
+const HEADER_BYTES: usize = 16;
+const SECTOR_BYTES: usize = 512;
+/// A longer file is not read to its end.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const ITEMS_MAX: usize = 1 << 16;
+
+pub(crate) trait Small: Codec + Clone + PartialEq {
+    const MAGIC: [u8; 7];
+    const VERSION: u8 = 1;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Record<T> {
+    /// Whose it is: a directory's ID.
+    pub owner: [u8; 16],
+    pub generation: u64,
+    pub content: T,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    Missing,
+    /// It is not what was written, or another owner's.
+    Damaged,
+    Newer(u8),
+}
+
+impl<T: Small> Record<T> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![0; HEADER_BYTES];
+        bytes[..7].copy_from_slice(&T::MAGIC);
+        bytes[7] = T::VERSION;
+        self.owner.write(&mut bytes);
+        self.generation.write(&mut bytes);
+        self.content.write(&mut bytes);
+        let length = u32::try_from(bytes.len() - HEADER_BYTES).expect("small records are small");
+        bytes[12..16].copy_from_slice(&length.to_le_bytes());
+        let crc = checksum(&bytes);
+        bytes[8..12].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
+
+    /// Reads a copy; what follows it in the file does not count.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Flaw> {
+        let header = bytes.first_chunk::<HEADER_BYTES>().ok_or(Flaw::Damaged)?;
+        let [magic @ .., version, c0, c1, c2, c3, l0, l1, l2, l3] = *header;
+        let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
+        let bytes = bytes.get(..HEADER_BYTES.saturating_add(length));
+        let bytes = bytes.ok_or(Flaw::Damaged)?;
+        if magic != T::MAGIC || checksum(bytes) != u32::from_le_bytes([c0, c1, c2, c3]) {
+            return Err(Flaw::Damaged);
+        }
+        if version > T::VERSION {
+            return Err(Flaw::Newer(version));
+        }
+        let record = Reader::new(&bytes[HEADER_BYTES..], ITEMS_MAX).read_all();
+        let (owner, (generation, content)) = record.map_err(|_| Flaw::Damaged)?;
+        Ok(Self {
+            owner,
+            generation,
+            content,
+        })
+    }
+}
+
+/// Over everything but itself.
+fn checksum(bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..])
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Found<T>(pub [Result<Record<T>, Flaw>; 2]);
+
+impl<T: Small> Found<T> {
+    /// Reads both copies from the device. With [`OpenMode::Existing`] what an earlier process left
+    /// in the cache is synced first. A copy of another owner is a damaged one.
+    pub(crate) fn read(
+        disk: &dyn Disk,
+        name: &str,
+        owner: Option<[u8; 16]>,
+        mode: OpenMode,
+    ) -> Result<Self, Error> {
+        let copy = |number| -> Result<_, Error> {
+            let Some(bytes) = read(disk, &copy_name(name, number), mode)? else {
+                return Ok(Err(Flaw::Missing));
+            };
+            let record = Record::decode(&bytes);
+            let is_ours = |record: &Record<T>| owner.is_none_or(|owner| record.owner == owner);
+            Ok(match record {
+                Ok(record) if !is_ours(&record) => Err(Flaw::Damaged),
+                record => record,
+            })
+        };
+        Ok(Self([copy(0)?, copy(1)?]))
+    }
+
+    /// The good copy of the highest generation.
+    pub(crate) fn newest(&self) -> Option<&Record<T>> {
+        let good = self.0.iter().filter_map(|copy| copy.as_ref().ok());
+        good.max_by_key(|record| record.generation)
+    }
+
+    /// Whether there never was a record, or both copies are gone.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.0.iter().all(|copy| matches!(copy, Err(Flaw::Missing)))
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        self.0[0].is_ok() && self.0[0] == self.0[1]
+    }
+}
+
+/// A record whose changes are durable.
+pub(crate) struct Twin<T> {
+    disk: Arc<dyn Disk>,
+    name: String,
+    current: Record<T>,
+    /// The highest generation that a copy may have.
+    generation: u64,
+    is_good: [bool; 2],
+}
+
+impl<T: Small> Twin<T> {
+    /// A record of which nothing is on disk before the first [`Twin::write`] or [`Twin::mend`].
+    pub(crate) fn new(disk: Arc<dyn Disk>, name: &str, owner: [u8; 16], content: T) -> Self {
+        Self {
+            disk,
+            name: name.to_owned(),
+            current: Record {
+                owner,
+                generation: 1,
+                content,
+            },
+            generation: 1,
+            is_good: [false; 2],
+        }
+    }
+
+    /// Takes over what is there; `None` when neither copy is good.
+    pub(crate) fn adopt(disk: Arc<dyn Disk>, name: &str, found: &Found<T>) -> Option<Self> {
+        let newest = found.newest()?;
+        Some(Self {
+            disk,
+            name: name.to_owned(),
+            current: newest.clone(),
+            generation: newest.generation,
+            is_good: [0, 1].map(|number| found.0[number].as_ref() == Ok(newest)),
+        })
+    }
+
+    pub(crate) const fn current(&self) -> &Record<T> {
+        &self.current
+    }
+
+    /// Whether the last write failed: the disk then holds the old content, or the new one.
+    pub(crate) const fn is_in_doubt(&self) -> bool {
+        self.generation != self.current.generation
+    }
+
+    /// Makes both copies equal to the good one; durable on return.
+    pub(crate) fn mend(&mut self) -> Result<(), Error> {
+        match self.is_good {
+            [true, true] => Ok(()),
+            _ => self.put(&self.current.clone()),
+        }
+    }
+
+    /// Replaces the content; durable on return. After an error it is the old one, or the new one.
+    pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
+        self.generation += 1;
+        let record = Record {
+            owner: self.current.owner,
+            generation: self.generation,
+            content,
+        };
+        self.put(&record)?;
+        self.current = record;
+        Ok(())
+    }
+
+    /// Writes both copies. A good one is left alone until the other one is good.
+    fn put(&mut self, record: &Record<T>) -> Result<(), Error> {
+        let bytes = record.encode();
+        let first = usize::from(self.is_good == [true, false]);
+        for number in [first, 1 - first] {
+            let name = copy_name(&self.name, number);
+            let shown = || self.disk.display(&name);
+            self.is_good[number] = false;
+            if self.disk.exists(&name).context("look for", shown)? {
+                let file = self.disk.open(&name, OpenMode::Existing);
+                let file = file.context("open", shown)?;
+                overwrite(&*file, &bytes).context("write", shown)?;
+                file.sync().context("sync", shown)?;
+            } else {
+                create(&*self.disk, &name, &bytes)?;
+            }
+            self.is_good[number] = true;
+        }
+        Ok(())
+    }
+}
+
+/// A record that is true whenever it lands: written without a sync, one copy at a time, so that an
+/// interrupted write leaves the older claim.
+pub(crate) struct Claim<T> {
+    files: [Box<dyn File>; 2],
+    path: String,
+    owner: [u8; 16],
+    generation: u64,
+    content: std::marker::PhantomData<T>,
+}
+
+impl<T: Small> Claim<T> {
+    /// Opens or creates the files, behind what was found there; their names become durable with the
+    /// directory.
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        name: &str,
+        owner: [u8; 16],
+        found: &Found<T>,
+    ) -> Result<Self, Error> {
+        let file = |number| {
+            let name = copy_name(name, number);
+            disk.open(&name, OpenMode::OpenOrCreate)
+                .context("open", || disk.display(&name))
+        };
+        Ok(Self {
+            files: [file(0)?, file(1)?],
+            path: disk.display(name),
+            owner,
+            generation: found.newest().map_or(0, |record| record.generation),
+            content: std::marker::PhantomData,
+        })
+    }
+
+    /// Claims `content`, which must be so from now on. Where there is no room for the second copy,
+    /// the older claim stays, which is as true.
+    pub(crate) fn write(&mut self, content: T) -> Result<(), Error> {
+        self.generation += 1;
+        let record = Record {
+            owner: self.owner,
+            generation: self.generation,
+            content,
+        };
+        let file = &self.files[usize::from(self.generation.is_multiple_of(2))];
+        match overwrite(&**file, &record.encode()) {
+            Err(error) if is_full(&error) => Ok(()),
+            written => written.context("write", || self.path.clone()),
+        }
+    }
+}
+
+fn copy_name(name: &str, number: usize) -> String {
+    match number {
+        0 => name.to_owned(),
+        _ => format!("{name}.copy"),
+    }
+}
+
+/// What a file holds, from the device; nothing when it cannot be read, for then the other copy
+/// decides. `None` when there is no file.
+///
+/// # Errors
+/// For a directory in its place: it could not be replaced later.
+pub(crate) fn read(disk: &dyn Disk, name: &str, mode: OpenMode) -> Result<Option<Vec<u8>>, Error> {
+    let shown = || disk.display(name);
+    if !disk.exists(name).context("look for", shown)? {
+        return Ok(None);
+    }
+    let file = disk.open(name, mode).context("open", shown)?;
+    if mode == OpenMode::Existing {
+        file.sync().context("sync", shown)?;
+    }
+    let read = || -> io::Result<Vec<u8>> {
+        file.drop_cache(0, 0)?;
+        let mut bytes = vec![0; file.len()?.min(FILE_BYTES_MAX) as usize];
+        read_full(&*file, &mut bytes, 0)?;
+        Ok(bytes)
+    };
+    match read() {
+        Err(error) if error.kind() == io::ErrorKind::IsADirectory => {
+            Err(Error::io("read", shown(), error))
+        }
+        read => Ok(Some(read.unwrap_or_default())),
+    }
+}
+
+/// Writes over what is there. Numbers have no fixed length, so a file that must grow gets a quarter
+/// more than it needs now, in whole sectors: while the same things are kept, it needs no more room.
+fn overwrite(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
+    if file.len()? >= bytes.len() as u64 {
+        return file.write_all_at(bytes, 0);
+    }
+    let length = (bytes.len() + bytes.len() / 4).next_multiple_of(SECTOR_BYTES);
+    let mut bytes = bytes.to_vec();
+    bytes.resize(length, 0);
+    file.write_all_at(&bytes, 0)
+}
+
+/// Creates a small file, or replaces it, by an atomic rename; durable on return.
+pub(crate) fn create(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), Error> {
+    let shown = || disk.display(name);
+    let temporary = format!("{name}.new");
+    let file = disk
+        .open(&temporary, OpenMode::OpenOrCreate)
+        .context("create", shown)?;
+    file.set_len(0).context("write", shown)?;
+    overwrite(&*file, bytes).context("write", shown)?;
+    file.sync_all().context("sync", shown)?;
+    disk.rename(&temporary, name).context("rename", shown)?;
+    let dir = name.rsplit_once('/').map_or("", |(dir, _)| dir);
+    disk.sync_dir(dir).context("sync", || disk.display(dir))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use quorate_base::env::sim::{Loss, SimDisk};
+
+    const NAME: &str = "record";
+    const OWNER: [u8; 16] = [7; 16];
+
+    impl Small for Bytes {
+        const MAGIC: [u8; 7] = *b"QRT-TST";
+    }
+
+    fn found(disk: &SimDisk) -> Found<Bytes> {
+        Found::read(disk, NAME, Some(OWNER), OpenMode::ReadOnly).unwrap()
+    }
+
+    fn content(disk: &SimDisk) -> [Bytes; 2] {
+        found(disk).0.map(|copy| copy.unwrap().content)
+    }
+
+    #[test]
+    fn every_flip_and_every_cut_of_a_copy_is_noticed() {
+        let record = Record {
+            owner: OWNER,
+            generation: 300,
+            content: Bytes::from_static(b"content"),
+        };
+        let bytes = record.encode();
+        assert_eq!(Record::decode(&bytes), Ok(record));
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let read = Record::<Bytes>::decode(&flipped);
+            assert_eq!(read, Err(Flaw::Damaged), "bit {bit}");
+        }
+        for length in 0..bytes.len() {
+            let read = Record::<Bytes>::decode(&bytes[..length]);
+            assert_eq!(read, Err(Flaw::Damaged), "cut to {length}");
+        }
+    }
+
+    #[test]
+    fn a_copy_of_another_owner_is_a_damaged_one() {
+        let disk = SimDisk::new(0);
+        let mut other = Twin::new(disk.door(), NAME, [8; 16], Bytes::from_static(b"theirs"));
+        other.mend().unwrap();
+        assert_eq!(found(&disk).0, [Err(Flaw::Damaged), Err(Flaw::Damaged)]);
+        assert!(!found(&disk).is_missing());
+    }
+
+    #[test]
+    fn power_that_goes_at_any_change_leaves_a_whole_copy_of_the_old_or_the_new_content() {
+        let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 150]));
+        // One copy has rotted before, or none has.
+        for damaged in [None, Some("record"), Some("record.copy")] {
+            for changes in 0.. {
+                let disk = SimDisk::new(0);
+                let mut twin = Twin::new(disk.door(), NAME, OWNER, Bytes::new());
+                twin.write(old.clone()).unwrap();
+                if let Some(name) = damaged {
+                    disk.overwrite(name, vec![9; 7]);
+                }
+                let mut twin = Twin::adopt(disk.door(), NAME, &found(&disk)).unwrap();
+                disk.stop_after(changes);
+                let written = twin.write(new.clone());
+                disk.lose_power(Loss::Torn);
+                if written.is_ok() {
+                    assert_eq!(content(&disk), [new.clone(), new.clone()]);
+                    break;
+                }
+                let found = found(&disk);
+                let newest = found.newest().map(|record| &record.content);
+                assert!(
+                    newest == Some(&old) || newest == Some(&new),
+                    "{damaged:?}, {changes} changes: {found:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_write_that_failed_halfway_does_not_endanger_the_good_copy() {
+        let (old, new) = (Bytes::from(vec![1; 200]), Bytes::from(vec![2; 200]));
+        for first in 0..4 {
+            for second in 0..4 {
+                let disk = SimDisk::new(0);
+                let mut twin = Twin::new(disk.door(), NAME, OWNER, old.clone());
+                twin.mend().unwrap();
+                disk.stop_after(first);
+                assert!(twin.write(new.clone()).is_err());
+                // The process goes on, and then the power fails.
+                disk.lose_power(Loss::Nothing);
+                disk.stop_after(second);
+                assert!(twin.write(old.clone()).is_err());
+                disk.lose_power(Loss::Torn);
+                assert!(found(&disk).newest().is_some(), "{first}, {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_full_disk_takes_every_change_of_what_is_kept() {
+        let disk = SimDisk::new(0);
+        let mut twin = Twin::new(disk.door(), NAME, OWNER, Bytes::from(vec![1; 200]));
+        twin.mend().unwrap();
+        disk.set_full(true);
+        for length in [200, 100, 220] {
+            let new = Bytes::from(vec![2; length]);
+            twin.write(new.clone()).unwrap();
+            assert_eq!(content(&disk), [new.clone(), new]);
+        }
+    }
+
+    #[test]
+    fn an_interrupted_claim_leaves_the_older_one() {
+        let disk = SimDisk::new(0);
+        let mut claim = Claim::open(&disk, NAME, OWNER, &found(&disk)).unwrap();
+        let claims = [1, 2, 3].map(|number| Bytes::from(vec![number; 40]));
+        claim.write(claims[0].clone()).unwrap();
+        claim.write(claims[1].clone()).unwrap();
+        disk.stop_after(0);
+        assert!(claim.write(claims[2].clone()).is_err());
+        disk.lose_power(Loss::Nothing);
+        assert_eq!(found(&disk).newest().unwrap().content, claims[1]);
+        // The next process goes on behind what it finds.
+        let mut claim = Claim::open(&disk, NAME, OWNER, &found(&disk)).unwrap();
+        claim.write(claims[2].clone()).unwrap();
+        assert_eq!(found(&disk).newest().unwrap().content, claims[2]);
+    }
+}
