@@ -26,7 +26,7 @@ const PROTOS: [&str; 9] = [
     "otlp/trace.proto",
 ];
 
-/// Packages that need server traits. etcd's services are routed by `node/src/server/grpc.rs`.
+/// Packages that need server traits. etcd's services are routed by `node/src/server/grpc/mod.rs`.
 const SERVED_BY_TONIC: [&str; 1] = ["quorate.admin.v1"];
 
 /// Fields whose etcd spelling turns into an unreadable Rust name, and the name Rust sees. The wire

@@ -1,11 +1,11 @@
 //! What every connection can reach: the service, the counters, the limits of the wire.
 
-use super::methods::Methods;
-use super::origin::Hosts;
-use super::seats::connections_max;
-use super::secure::HANDSHAKES_MAX;
-use super::spans::Spans;
 use crate::config::{NodeConfig, Tracing};
+use crate::server::conn::connection_limit::connections_max;
+use crate::server::conn::secure::HANDSHAKES_MAX;
+use crate::server::grpc::methods::Methods;
+use crate::server::grpc::spans::Spans;
+use crate::server::http::origin::Hosts;
 use crate::service::{INFLIGHT_REQUESTS_MAX, Service};
 use crate::settings::Settings;
 use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
@@ -79,20 +79,20 @@ impl Config {
 }
 
 pub struct Context {
-    pub(super) config: Config,
-    pub(super) service: Arc<Service>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) methods: Methods,
-    pub(super) tls: tls::Ports,
-    pub(super) settings: Arc<Settings>,
+    pub config: Config,
+    pub service: Arc<Service>,
+    pub metrics: Arc<Metrics>,
+    pub methods: Methods,
+    pub tls: tls::Ports,
+    pub settings: Arc<Settings>,
     /// TLS handshakes that may begin.
-    pub(super) handshakes: Arc<Semaphore>,
-    pub(super) spans: Option<Spans>,
-    pub(super) shutdown: CancellationToken,
+    pub handshakes: Arc<Semaphore>,
+    pub spans: Option<Spans>,
+    pub shutdown: CancellationToken,
 }
 
 impl Context {
-    pub(super) fn new(
+    pub fn new(
         config: Config,
         service: Arc<Service>,
         tls: tls::Ports,
@@ -112,7 +112,7 @@ impl Context {
         }
     }
 
-    pub(super) fn receive_bytes_max(&self) -> usize {
+    pub fn receive_bytes_max(&self) -> usize {
         self.config.max_request_bytes + REQUEST_OVERHEAD_BYTES
     }
 }

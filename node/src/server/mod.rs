@@ -6,66 +6,30 @@
 //! and stay on theirs: a request crosses threads only on its way to the member and back. A monitor
 //! port, where one is asked for, serves health and metrics.
 //!
-//! Reading order: `listeners`, `seats`, `secure`, `connection`, `receive`, `grpc`, `methods`,
-//! `frame`, `dispatch`, `streams`, `convert`, `txn_wire`, `watch_wire`, `health`, `origin`,
-//! `gateway`, `websocket`, `http_routes`, `browse_routes`, `inspect`, `console`, `probes`, `info`,
-//! `spans`, `monitor_port`, `admin`.
+//! `conn` accepts connections and receives requests. `grpc` and `http` turn them into calls.
 //! Must not know: what a request means; that is for `service`.
 //! Caveat: connections are handed out in turn, so a thread with few but busy ones may be the
 //! slowest; spreading streams instead would cost a hand-over per request.
 
-mod admin;
-mod admin_port;
-mod auth;
-mod bdp;
-mod browse_routes;
-mod client_io;
-mod connection;
-mod console;
+mod conn;
 mod context;
-mod convert;
-mod dispatch;
-mod frame;
-mod gateway;
 mod grpc;
-mod health;
-mod http_routes;
-mod info;
-mod inspect;
-mod listeners;
-mod methods;
-mod monitor_port;
-mod openapi;
-mod origin;
+mod http;
 mod percent;
-mod probes;
-mod protobuf;
-mod query;
-mod receive;
-mod reflection;
-mod reply;
-mod seats;
-mod secure;
-mod socket;
-mod spans;
-mod sse;
-mod streams;
 #[cfg(test)]
 mod tests;
-mod txn_wire;
-mod watch_wire;
-mod websocket;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
-pub use admin::admin_server;
-use connection::{Connection, Open, Surface};
+use conn::connection::{self, Connection, Open, Surface};
+use conn::connection_limit::{Seat, Seats};
+pub use conn::listeners::ServeError;
+use conn::listeners::{ClientPort, Listeners};
+use conn::secure::{self, Accepted};
+use conn::socket::ClientSocket;
+use conn::{admin_port, monitor_port};
 pub use context::{Config, Context};
-pub use listeners::ServeError;
-use listeners::{ClientPort, Listeners};
+pub use grpc::admin::admin_server;
 use quorate_member::tls::{self, Port};
-use seats::{Seat, Seats};
-use secure::Accepted;
-use socket::ClientSocket;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::SocketAddr;

@@ -4,18 +4,18 @@
 
 /// A percent sign that two hexadecimal digits do not follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Malformed {
-    pub(super) position: usize,
+pub struct Malformed {
+    pub position: usize,
 }
 
 /// Decodes a path, in which `+` is itself.
-pub(super) fn decode(text: &str) -> Result<Vec<u8>, Malformed> {
+pub fn decode(text: &str) -> Result<Vec<u8>, Malformed> {
     decode_with(text, false)
 }
 
 /// Splits and decodes a query, in which `+` is a space. Values stay bytes; names are compared with
 /// ASCII names, so a name that is not UTF-8 becomes one that matches nothing.
-pub(super) fn query(text: &str) -> Result<Vec<(String, Vec<u8>)>, Malformed> {
+pub fn query(text: &str) -> Result<Vec<(String, Vec<u8>)>, Malformed> {
     let mut pairs = Vec::new();
     let mut position = 0;
     for part in text.split('&') {

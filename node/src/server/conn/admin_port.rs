@@ -1,0 +1,150 @@
+//! The connections of the admin port, whose service a library serves.
+//!
+//! Their number is bounded as that of clients is: whoever has been silent longest gives way. The
+//! library knows nothing of that, so a connection that is to leave looks to it as if the caller had
+//! closed it.
+//! Must not know: what the service does.
+
+use super::connection_limit::{Seat, Seats};
+use super::secure::{self, Accepted};
+use crate::server::context::Context;
+use crate::server::grpc::admin::admin_server;
+use crate::service::Client;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tonic::transport::server::Connected;
+
+/// Connections open at once, those in their handshake included.
+const CONNECTIONS_MAX: usize = 64;
+
+pub async fn serve(
+    context: Arc<Context>,
+    listener: std::net::TcpListener,
+    shutdown: CancellationToken,
+) {
+    let listener = match TcpListener::from_std(listener) {
+        Ok(listener) => listener,
+        Err(error) => return tracing::error!(%error, "the admin port cannot be served"),
+    };
+    let (ready, accepted) = mpsc::channel(CONNECTIONS_MAX);
+    let accepting = accept(&context, listener, ready, &shutdown);
+    let (name, tls) = (context.config.name.clone(), context.tls.clone());
+    let serving = tonic::transport::Server::builder()
+        .add_service(admin_server(Arc::clone(&context.service), name, tls))
+        .serve_with_incoming_shutdown(ReceiverStream::new(accepted), shutdown.cancelled());
+    let ((), served) = tokio::join!(accepting, serving);
+    if let Err(error) = served {
+        tracing::error!(%error, "the admin service ended");
+    }
+}
+
+/// Hands on who has a seat and, where there is TLS, a handshake that succeeded.
+async fn accept(
+    context: &Context,
+    listener: TcpListener,
+    ready: mpsc::Sender<io::Result<AdminStream>>,
+    shutdown: &CancellationToken,
+) {
+    let seats = Seats::new(CONNECTIONS_MAX, shutdown.clone());
+    let mut pending = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) => {
+                    if let Some(seat) = seats.take().await {
+                        pending.push(greet(context, stream, seat));
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "a connection could not be accepted");
+                    tokio::time::sleep(crate::server::ACCEPT_PAUSE).await;
+                }
+            },
+            Some(greeted) = pending.next(), if !pending.is_empty() => {
+                if let Some(stream) = greeted
+                    && ready.send(Ok(stream)).await.is_err()
+                {
+                    return;
+                }
+            }
+            () = shutdown.cancelled() => return,
+        }
+    }
+}
+
+async fn greet(context: &Context, stream: TcpStream, seat: Seat) -> Option<AdminStream> {
+    let io = match &context.tls.admin {
+        None => Accepted::Left(stream),
+        Some(port) => secure::handshake(port, &context.handshakes, stream, || false).await?,
+    };
+    let closing = Box::pin(seat.closing().clone().cancelled_owned());
+    Some(AdminStream {
+        client: context.service.client(secure::caller(&io)),
+        io,
+        seat,
+        closing,
+    })
+}
+
+/// A connection that ends when it is to give way.
+struct AdminStream {
+    client: Client,
+    io: Accepted,
+    seat: Seat,
+    closing: Pin<Box<WaitForCancellationFutureOwned>>,
+}
+
+impl Connected for AdminStream {
+    type ConnectInfo = Client;
+
+    fn connect_info(&self) -> Client {
+        self.client.clone()
+    }
+}
+
+impl AsyncRead for AdminStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        task: &mut task::Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.closing.as_mut().poll(task).is_ready() && self.seat.gives_way() {
+            return Poll::Ready(Ok(()));
+        }
+        let read = Pin::new(&mut self.io).poll_read(task, buffer);
+        if read.is_ready() {
+            self.seat.asked();
+        }
+        read
+    }
+}
+
+impl AsyncWrite for AdminStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        task: &mut task::Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.io).poll_write(task, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, task: &mut task::Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(task)
+    }
+
+    fn poll_shutdown(
+        mut self: Pin<&mut Self>,
+        task: &mut task::Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(task)
+    }
+}

@@ -1,0 +1,162 @@
+//! Holds back the answer to the ping with which Go's gRPC clients measure the bandwidth.
+//!
+//! Such a client pings whenever data arrives and no ping of its own is open, so each small answer
+//! would cost both sides another wake-up, read and write. It learns something only when much is
+//! sent, and then it is answered. It never waits for this ping, and all others pass at once.
+//! May assume: what is written is the frames of our own HTTP/2 driver, which flushes between them.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The frame that answers that ping, which always carries these eight bytes.
+const PONG: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
+/// Sent between two such answers. A quarter of the client's first window, so that none grows by it.
+const BETWEEN_BYTES: usize = 16 << 10;
+const HEAD_BYTES: usize = 9;
+
+/// Where in a stream of frames we are.
+#[derive(Default)]
+struct Position {
+    /// Bytes of the frame's head that have passed.
+    head: usize,
+    /// What is missing of its payload, as far as the head has told.
+    rest: usize,
+}
+
+impl Position {
+    fn is_between_frames(&self) -> bool {
+        self.head == 0
+    }
+
+    fn pass(&mut self, mut bytes: &[u8]) {
+        while let Some(first) = bytes.first() {
+            let mut len = 1;
+            match self.head {
+                // The length comes first.
+                0..3 => (self.head, self.rest) = (self.head + 1, self.rest << 8 | *first as usize),
+                3..HEAD_BYTES => self.head += 1,
+                _ => {
+                    len = self.rest.min(bytes.len());
+                    self.rest -= len;
+                }
+            }
+            if (self.head, self.rest) == (HEAD_BYTES, 0) {
+                self.head = 0;
+            }
+            bytes = &bytes[len..];
+        }
+    }
+}
+
+pub struct LazyPongs<S> {
+    inner: S,
+    position: Position,
+    /// Since the last pong.
+    sent_bytes: usize,
+    holds_one: bool,
+    /// What is left of a pong that is being written.
+    unwritten: &'static [u8],
+}
+
+impl<S: AsyncWrite + Unpin> LazyPongs<S> {
+    pub fn new(inner: S) -> Self {
+        Self {
+            inner,
+            position: Position::default(),
+            sent_bytes: 0,
+            holds_one: false,
+            unwritten: &[],
+        }
+    }
+
+    fn poll_unwritten(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unwritten.is_empty() {
+            match ready!(Pin::new(&mut self.inner).poll_write(task, self.unwritten))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                len => self.unwritten = &self.unwritten[len..],
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for LazyPongs<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_read(task, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for LazyPongs<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_unwritten(task))?;
+        if self.position.is_between_frames() && !self.holds_one && bytes.starts_with(PONG) {
+            self.holds_one = true;
+            return Poll::Ready(Ok(PONG.len()));
+        }
+        let len = ready!(Pin::new(&mut self.inner).poll_write(task, bytes))?;
+        self.position.pass(&bytes[..len]);
+        self.sent_bytes = self.sent_bytes.saturating_add(len);
+        Poll::Ready(Ok(len))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.holds_one && self.sent_bytes >= BETWEEN_BYTES && self.position.is_between_frames() {
+            (self.holds_one, self.sent_bytes, self.unwritten) = (false, 0, PONG);
+        }
+        ready!(self.poll_unwritten(task))?;
+        Pin::new(&mut self.inner).poll_flush(task)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_unwritten(task))?;
+        Pin::new(&mut self.inner).poll_shutdown(task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt;
+
+    fn data_head(len: usize) -> Vec<u8> {
+        [&len.to_be_bytes()[5..], &[0, 0, 0, 0, 0, 1]].concat()
+    }
+
+    async fn sent(writes: &[&[u8]]) -> Vec<u8> {
+        let mut io = LazyPongs::new(Vec::new());
+        for bytes in writes {
+            io.write_all(bytes).await.unwrap();
+            io.flush().await.unwrap();
+        }
+        io.inner
+    }
+
+    #[tokio::test]
+    async fn the_pong_follows_once_much_has_been_sent() {
+        let (small, head) = (data_head(0), data_head(BETWEEN_BYTES));
+        assert_eq!(sent(&[PONG, &small]).await, small);
+        let large = [7; BETWEEN_BYTES];
+        let found = sent(&[PONG, &head, &large[1..], &[7]]).await;
+        assert!(found == [&head, &large[..], PONG].concat());
+        let found = sent(&[&head, &large, PONG]).await;
+        assert!(found.ends_with(PONG), "at once in a large transfer");
+    }
+
+    #[tokio::test]
+    async fn other_pongs_pass_and_so_does_a_value_that_looks_like_one() {
+        let other = [&PONG[..HEAD_BYTES], &[0; 8]].concat();
+        let head = data_head(PONG.len());
+        let writes = [&other, &head[..2], &head[2..], PONG];
+        assert_eq!(sent(&writes).await, writes.concat());
+    }
+}

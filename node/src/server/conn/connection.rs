@@ -1,0 +1,509 @@
+//! One client connection: finds out which HTTP it speaks and drives all its requests.
+//!
+//! All streams of an HTTP/2 connection live in the task of the connection: answers that become
+//! ready together leave in one write, and a batch of them costs one wake-up.
+//! May assume: the stream is connected and, once there is TLS, decrypted: any byte stream will do.
+//! Must not know: what a request means.
+
+use super::bdp::LazyPongs;
+use super::client_io::ClientIo;
+use super::connection_limit::Seat;
+use super::receive::{Pieces, RequestBody, receive};
+use crate::server::context::{CONCURRENT_STREAMS_MAX, Context};
+use crate::server::grpc;
+use crate::server::grpc::frame::{send, send_patiently, while_open};
+use crate::server::grpc::methods::Rpc;
+use crate::server::grpc::streams::{Answers, Requests, Streamed};
+use crate::server::http::console;
+use crate::server::http::gateway;
+use crate::server::http::reply::Payload;
+use crate::server::http::routes;
+use crate::server::http::routes::BodyError;
+use crate::service::budget::{Held, SMALL_BYTES};
+use crate::service::{Client, Status};
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use h2::server::SendResponse;
+use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header, request};
+use http_body::{Body, Frame};
+use http_body_util::{Either, Full, StreamBody};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use prometheus::IntGauge;
+use quorate_kv::Caller;
+use std::borrow::Cow;
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::task::unconstrained;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// What an HTTP/2 connection begins with.
+const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// A client that has not said what it speaks, or not finished its head, after this long is let go.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a connection that gives way may take to say so.
+const FAREWELL_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Bytes in flight towards us, of one stream and of one connection. What is beyond waits at the
+/// client.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+
+const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// Metadata of a call that may change nothing. It is added here; a client that sends it binds only
+/// itself.
+pub const READ_ONLY: &str = "quorate-read-only";
+const READ_ONLY_NAME: HeaderName = HeaderName::from_static(READ_ONLY);
+
+/// What a client port serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Surface {
+    All,
+    Grpc,
+    Http,
+}
+
+pub struct Connection {
+    pub context: Arc<Context>,
+    pub client: Client,
+    /// Whether nobody in between can read or change what is said.
+    pub is_secure: bool,
+    pub surface: Surface,
+    /// The request with which it has become a WebSocket.
+    pub upgrade: OnceLock<request::Parts>,
+    unfinished: AtomicUsize,
+}
+
+impl Connection {
+    pub fn new(context: Arc<Context>, caller: Caller, is_secure: bool, surface: Surface) -> Self {
+        Self {
+            client: context.service.client(caller),
+            is_secure,
+            surface,
+            upgrade: OnceLock::new(),
+            unfinished: AtomicUsize::new(0),
+            context,
+        }
+    }
+
+    /// Counts an answer until the client has taken it, unless it is small.
+    pub fn count(&self, answer: Bytes) -> Bytes {
+        if answer.len() > SMALL_BYTES {
+            self.client.unsent.count(answer)
+        } else {
+            answer
+        }
+    }
+
+    /// Who makes a call: the bearer of its token, or else whoever has connected.
+    pub async fn client_of(&self, metadata: &HeaderMap) -> Cow<'_, Client> {
+        let token = metadata
+            .get(TOKEN)
+            .or_else(|| metadata.get(header::AUTHORIZATION));
+        let client = match token.map(HeaderValue::as_bytes) {
+            None => Cow::Borrowed(&self.client),
+            Some(token) => {
+                let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
+                Cow::Owned(self.client.with_token(token).await)
+            }
+        };
+        if metadata.contains_key(READ_ONLY_NAME) {
+            return Cow::Owned(client.into_owned().read_only());
+        }
+        client
+    }
+
+    /// Every request passes here first, whatever it speaks: a page can send gRPC too.
+    fn restricted(&self, mut head: request::Parts) -> request::Parts {
+        if console::is_read_only(self, &head) {
+            head.headers
+                .insert(READ_ONLY_NAME, HeaderValue::from_static("true"));
+        }
+        head
+    }
+
+    /// Begins a call that is a stream.
+    pub async fn open(
+        &self,
+        rpc: Rpc,
+        metadata: HeaderMap,
+        requests: Requests,
+    ) -> Result<Answers, Status> {
+        let (context, client) = (
+            Arc::clone(&self.context),
+            self.client_of(&metadata).await.into_owned(),
+        );
+        Streamed { context, client }
+            .open(rpc, grpc::terms(&metadata, 0), requests)
+            .await
+    }
+
+    pub fn unfinished(&self) -> Unfinished<'_> {
+        self.unfinished.fetch_add(1, Ordering::Relaxed);
+        Unfinished(self)
+    }
+}
+
+pub struct Unfinished<'a>(&'a Connection);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        self.0.unfinished.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Serves one connection until it ends. When its seat is closing, what has begun is finished.
+pub async fn serve<S>(connection: Connection, io: S, seat: Seat)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let _open = Open::new(connection.context.metrics.server.connections.clone());
+    let mut io = io;
+    // Whoever is gone or silent is let go: there is nobody to tell.
+    let found = tokio::select! {
+        found = timeout(HEAD_TIMEOUT, sniff(&mut io)) => found,
+        () = seat.closing().cancelled() => return,
+    };
+    if let Ok(Ok((protocol, read))) = found {
+        let io = ClientIo::new(read, io);
+        match protocol {
+            Protocol::Http1 => {
+                Box::pin(http1(&connection, io, &seat)).await;
+                if let Some(head) = connection.upgrade.get() {
+                    let call = Box::pin(gateway::upgraded(&connection, head));
+                    let call = seated(&connection, &seat, call);
+                    seat.closing().run_until_cancelled(call).await;
+                }
+            }
+            Protocol::Http2 => http2(&connection, LazyPongs::new(io), &seat).await,
+        }
+    }
+}
+
+/// Counts a connection for as long as its task lives, however that ends.
+pub struct Open(IntGauge);
+
+impl Open {
+    pub fn new(gauge: IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Protocol {
+    Http1,
+    Http2,
+}
+
+/// Reads until the bytes are the preface of HTTP/2 or cannot become it.
+async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes)> {
+    let mut read = BytesMut::with_capacity(PREFACE.len());
+    loop {
+        let mut buffer = [0; PREFACE.len()];
+        let len = io.read(&mut buffer[..PREFACE.len() - read.len()]).await?;
+        if len == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        read.extend_from_slice(&buffer[..len]);
+        if !PREFACE.starts_with(&read) {
+            return Ok((Protocol::Http1, read.freeze()));
+        }
+        if read.len() == PREFACE.len() {
+            return Ok((Protocol::Http2, read.freeze()));
+        }
+    }
+}
+
+async fn http2<S>(connection: &Connection, io: S, seat: &Seat)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let streams = connection.context.config.max_concurrent_streams;
+    let mut builder = h2::server::Builder::new();
+    builder
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX));
+    let handshake = timeout(HEAD_TIMEOUT, builder.handshake::<_, Bytes>(io)).await;
+    let Ok(Ok(mut http)) = handshake else {
+        return;
+    };
+    let mut silent = pin!(falls_silent(
+        http.ping_pong(),
+        connection.context.config.pings
+    ));
+    let mut exchanges = FuturesUnordered::new();
+    let mut closing = pin!(seat.closing().cancelled());
+    let mut is_closing = false;
+    let gives_way = poll_fn(|task| {
+        loop {
+            if !is_closing && closing.as_mut().poll(task).is_ready() {
+                is_closing = true;
+                if !seat.gives_way() {
+                    http.graceful_shutdown();
+                }
+            }
+            let mut moved = false;
+            loop {
+                match http.poll_accept(task) {
+                    Poll::Ready(Some(Ok((request, respond)))) => {
+                        seat.asked();
+                        // Exchanges take turns by themselves; tokio's budget is for the socket.
+                        exchanges.push(unconstrained(exchange(connection, request, respond)));
+                        moved = true;
+                    }
+                    Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(false),
+                    Poll::Pending => break,
+                }
+            }
+            while let Poll::Ready(Some(())) = exchanges.poll_next_unpin(task) {
+                moved = true;
+            }
+            // What the exchanges wrote leaves with the next turn of the connection.
+            if moved {
+                continue;
+            }
+            if silent.as_mut().poll(task).is_ready() {
+                return Poll::Ready(false);
+            }
+            let is_asking = exchanges.len() > connection.unfinished.load(Ordering::Relaxed);
+            let is_waiting = is_asking || connection.client.unsent.is_held();
+            seat.set_waiting(is_waiting);
+            if is_closing && seat.gives_way() && !is_waiting {
+                return Poll::Ready(true);
+            }
+            return Poll::Pending;
+        }
+    })
+    .await;
+    if gives_way {
+        // A client that takes this as it is meant repeats elsewhere what it had begun to ask.
+        http.abrupt_shutdown(Reason::NO_ERROR);
+        let _ = timeout(FAREWELL_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
+    }
+}
+
+/// Ends when the client has not answered a ping in time.
+async fn falls_silent(pings: Option<PingPong>, times: Option<(Duration, Duration)>) {
+    let Some((mut pings, (interval, patience))) = pings.zip(times) else {
+        return std::future::pending().await;
+    };
+    loop {
+        tokio::time::sleep(interval).await;
+        if !matches!(
+            timeout(patience, pings.ping(Ping::opaque())).await,
+            Ok(Ok(_))
+        ) {
+            return;
+        }
+    }
+}
+
+async fn exchange(
+    connection: &Connection,
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Bytes>,
+) {
+    let (head, body) = request.into_parts();
+    let head = connection.restricted(head);
+    if grpc::is_grpc(&head.headers) && connection.surface != Surface::Http {
+        return grpc::serve(connection, head, body, respond).await;
+    }
+    let answer = Box::pin(plain(
+        connection,
+        &head,
+        Either::Right(RequestBody::new(body)),
+    ));
+    let (head, payload) = tokio::select! {
+        biased;
+        answer = answer => answer.into_parts(),
+        _ = poll_fn(|task| respond.poll_reset(task)) => return,
+    };
+    // An error means that the client has gone.
+    let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), false) else {
+        return;
+    };
+    let _ = send_payload(&mut stream, payload).await;
+}
+
+async fn send_payload(stream: &mut SendStream<Bytes>, payload: Payload) -> Result<(), h2::Error> {
+    match payload {
+        Payload::Whole(body) if body.len() <= SMALL_BYTES => return stream.send_data(body, true),
+        Payload::Whole(body) => send(stream, body).await?,
+        Payload::Endless(mut pieces) => {
+            while let Some(Some(piece)) = while_open(stream, pieces.next()).await {
+                send_patiently(stream, piece).await?;
+            }
+        }
+    }
+    stream.send_data(Bytes::new(), true)
+}
+
+pub async fn collect<B>(
+    connection: &Connection,
+    headers: &HeaderMap,
+    body: B,
+) -> Result<(Bytes, Option<Held>), BodyError>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: Display,
+{
+    if body.is_end_stream() {
+        return Ok((Bytes::new(), None));
+    }
+    let bytes_max = connection.context.receive_bytes_max();
+    let check = |so_far: &[u8]| {
+        if so_far.len() > bytes_max {
+            return Err(BodyError::TooLarge { bytes_max });
+        }
+        Ok(bytes_max)
+    };
+    let (bytes, held) = receive(connection, headers, body, check).await?;
+    Ok((bytes, Some(held)))
+}
+
+async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> Response<Payload> {
+    let answer = routes::answer(connection, head, body).await;
+    answer.map(|payload| match payload {
+        Payload::Whole(body) => Payload::Whole(connection.count(body)),
+        Payload::Endless(pieces) => {
+            let unsent = Arc::clone(&connection.client.unsent);
+            Payload::Endless(pieces.map(move |piece| unsent.count(piece)).boxed())
+        }
+    })
+}
+
+/// Does work during which the client keeps its seat, once it has finished asking.
+async fn seated<F: Future + Unpin>(connection: &Connection, seat: &Seat, mut work: F) -> F::Output {
+    poll_fn(|task| {
+        let polled = work.poll_unpin(task);
+        seat.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
+        polled
+    })
+    .await
+}
+
+async fn http1<S>(connection: &Connection, io: S, seat: &Seat)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let answer = |head: request::Parts, body: Incoming| async move {
+        seat.asked();
+        let head = connection.restricted(head);
+        let answer = pin!(plain(connection, &head, Either::Left(body)));
+        let answer = seated(connection, seat, answer).await;
+        // A large one has yet to be sent.
+        let is_endless = matches!(answer.body(), Payload::Endless(_));
+        seat.set_waiting(is_endless || connection.client.unsent.is_held());
+        answer
+    };
+    let gives_way = async {
+        seat.closing().cancelled().await;
+        if !seat.gives_way() || seat.is_waiting() {
+            // It ends by itself, when the answer is sent.
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        () = http1_with(io, seat.closing().clone(), answer) => {}
+        () = gives_way => {}
+    }
+}
+
+/// Drives a connection of HTTP/1 with these answers until it ends. When `stop` is cancelled, what
+/// has begun is finished.
+pub async fn http1_with<S, F>(
+    io: S,
+    stop: CancellationToken,
+    answer: impl Fn(request::Parts, Incoming) -> F,
+) where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    F: Future<Output = Response<Payload>>,
+{
+    let service = service_fn(|request: Request<Incoming>| {
+        let (head, body) = request.into_parts();
+        let answer = answer(head, body);
+        let body = |payload| match payload {
+            Payload::Whole(body) => Either::Left(Full::new(body)),
+            Payload::Endless(pieces) => {
+                Either::Right(StreamBody::new(pieces.map(data_frame).boxed()))
+            }
+        };
+        async move { Ok::<_, Infallible>(answer.await.map(body)) }
+    });
+    let mut connection = pin!(
+        hyper::server::conn::http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_headers(100)
+            .max_buf_size(HEADER_BYTES_MAX as usize)
+            .serve_connection(TokioIo::new(io), service)
+            .with_upgrades()
+    );
+    tokio::select! {
+        // An error means that the client has gone or spoke nonsense, and hyper has answered.
+        _ = connection.as_mut() => return,
+        () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
+    }
+    let _ = connection.await;
+}
+
+fn data_frame(piece: Bytes) -> Result<Frame<Bytes>, Infallible> {
+    Ok(Frame::data(piece))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt;
+
+    async fn sniffed(pieces: &[&[u8]]) -> io::Result<(Protocol, Bytes)> {
+        let (mut client, mut server) = tokio::io::duplex(64);
+        let pieces: Vec<Vec<u8>> = pieces.iter().map(|piece| piece.to_vec()).collect();
+        let writer = tokio::spawn(async move {
+            for piece in pieces {
+                client.write_all(&piece).await.unwrap();
+                tokio::task::yield_now().await;
+            }
+        });
+        let found = sniff(&mut server).await;
+        writer.await.unwrap();
+        found
+    }
+
+    #[tokio::test]
+    async fn the_protocol_is_known_from_the_first_bytes_however_they_arrive() {
+        let (protocol, read) = sniffed(&[b"P", b"RI * HTTP/2.0\r\n\r\n", b"SM\r\n\r\n"])
+            .await
+            .unwrap();
+        assert_eq!((protocol, &read[..]), (Protocol::Http2, &PREFACE[..]));
+        let (protocol, read) = sniffed(&[b"P", b"UT /key/a"]).await.unwrap();
+        assert_eq!((protocol, &read[..]), (Protocol::Http1, &b"PUT /key/a"[..]));
+        assert!(sniffed(&[b"PRI"]).await.is_err());
+    }
+}

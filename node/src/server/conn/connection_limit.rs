@@ -1,0 +1,224 @@
+//! Which client connections are open, and which of them gives way when there is no room for
+//! another.
+//!
+//! etcd's clients hold idle connections for days and expect them to live, so none is closed for
+//! being idle, but for standing in the way: first those that never asked anything although they had
+//! time to, then those that asked longest ago. Whoever waits for an answer stays.
+//! Must not know: what a connection carries.
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// Client connections served at once, however many descriptors there are: an idle one takes some
+/// 20 kB.
+pub const CONNECTIONS_MAX: usize = 20_000;
+
+/// Descriptors kept for the files of the log and the history, for members, for the admin and the
+/// monitor port, and for the threads' own.
+const DESCRIPTORS_RESERVED: u64 = 1024;
+
+/// One in so many connections is closed at a time, so that a crowd at the door does not cost a
+/// search for each of its members.
+const GIVING_WAY: usize = 32;
+
+/// How long a newcomer waits for somebody to leave.
+const LEAVING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How many client connections a process may have that can open so many descriptors. Where there
+/// are few, clients get half.
+pub fn connections_max(descriptors: u64) -> usize {
+    let left = descriptors - DESCRIPTORS_RESERVED.min(descriptors / 2);
+    usize::try_from(left).map_or(CONNECTIONS_MAX, |left| left.min(CONNECTIONS_MAX))
+}
+
+pub struct Seats {
+    seats_max: usize,
+    free: Arc<Semaphore>,
+    /// Connections that have come so far. Idleness is measured by this and not by a clock, because
+    /// it matters only as others come.
+    come: AtomicU64,
+    taken: Mutex<BTreeMap<u64, Arc<Occupant>>>,
+    shutdown: CancellationToken,
+}
+
+struct Occupant {
+    /// How many had come when it last asked something; 0 if it never did.
+    asked: AtomicU64,
+    is_waiting: AtomicBool,
+    /// It is to leave although the server goes on.
+    gives_way: AtomicBool,
+    closing: CancellationToken,
+}
+
+impl Seats {
+    pub fn new(seats_max: usize, shutdown: CancellationToken) -> Arc<Self> {
+        Arc::new(Self {
+            seats_max,
+            free: Arc::new(Semaphore::new(seats_max)),
+            come: AtomicU64::new(0),
+            taken: Mutex::default(),
+            shutdown,
+        })
+    }
+
+    /// A seat for a connection that has come; `None` when all are taken by clients that wait for an
+    /// answer.
+    pub async fn take(self: &Arc<Self>) -> Option<Seat> {
+        let free = Arc::clone(&self.free);
+        let permit = match free.clone().try_acquire_owned() {
+            Ok(permit) => permit,
+            Err(_) if self.make_room() => {
+                let left = timeout(LEAVING_TIMEOUT, free.acquire_owned()).await;
+                left.ok()?.ok()?
+            }
+            Err(_) => return None,
+        };
+        let number = self.come.fetch_add(1, Ordering::Relaxed) + 1;
+        let occupant = Arc::new(Occupant {
+            asked: AtomicU64::new(0),
+            is_waiting: AtomicBool::new(false),
+            gives_way: AtomicBool::new(false),
+            closing: self.shutdown.child_token(),
+        });
+        self.taken.lock().insert(number, Arc::clone(&occupant));
+        Some(Seat {
+            seats: Arc::clone(self),
+            number,
+            occupant,
+            _permit: permit,
+        })
+    }
+
+    /// Tells some connections to leave; whether any is leaving.
+    fn make_room(&self) -> bool {
+        let now = self.come.load(Ordering::Relaxed);
+        let taken = self.taken.lock();
+        let mut idle: Vec<_> = taken
+            .iter()
+            .filter(|(_, occupant)| !occupant.is_waiting.load(Ordering::Relaxed))
+            .map(|(&number, occupant)| (self.patience(now, number, occupant), occupant))
+            .collect();
+        let count = (self.seats_max / GIVING_WAY + 1).min(idle.len());
+        if count == 0 {
+            return false;
+        }
+        idle.select_nth_unstable_by_key(count - 1, |(patience, _)| *patience);
+        for (_, occupant) in &idle[..count] {
+            occupant.gives_way.store(true, Ordering::Relaxed);
+            occupant.closing.cancel();
+        }
+        true
+    }
+
+    /// Whoever has the least gives way first.
+    fn patience(&self, now: u64, number: u64, occupant: &Occupant) -> (bool, u64, u64) {
+        let asked = occupant.asked.load(Ordering::Relaxed);
+        let had_time = now - number > self.seats_max as u64 / 4;
+        (asked != 0 || !had_time, asked.max(number), number)
+    }
+}
+
+/// The place of one connection; free again when dropped.
+pub struct Seat {
+    seats: Arc<Seats>,
+    number: u64,
+    occupant: Arc<Occupant>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Seat {
+    /// Cancelled when the connection is to end: with the server, or to give way.
+    pub fn closing(&self) -> &CancellationToken {
+        &self.occupant.closing
+    }
+
+    /// Whether it is to end at once if nobody waits for an answer on it.
+    pub fn gives_way(&self) -> bool {
+        self.occupant.gives_way.load(Ordering::Relaxed)
+    }
+
+    pub fn asked(&self) {
+        let now = self.seats.come.load(Ordering::Relaxed);
+        self.occupant.asked.store(now, Ordering::Relaxed);
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        self.occupant.is_waiting.load(Ordering::Relaxed)
+    }
+
+    pub fn set_waiting(&self, is_waiting: bool) {
+        self.occupant
+            .is_waiting
+            .store(is_waiting, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.seats.taken.lock().remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_and_members_keep_their_descriptors_however_few_there_are() {
+        let table = [
+            (0, 0),
+            (256, 128),
+            (1024, 512),
+            (4096, 3072),
+            (20_000, 18_976),
+            (1 << 20, CONNECTIONS_MAX),
+            (u64::MAX, CONNECTIONS_MAX),
+        ];
+        for (descriptors, clients) in table {
+            assert_eq!(connections_max(descriptors), clients, "{descriptors}");
+        }
+    }
+
+    /// Who is told to leave when somebody comes.
+    fn leaving(seats: &Arc<Seats>, open: &[Seat]) -> Vec<usize> {
+        seats.make_room();
+        let gives_way = |(at, seat): (usize, &Seat)| seat.gives_way().then_some(at);
+        open.iter().enumerate().filter_map(gives_way).collect()
+    }
+
+    #[tokio::test]
+    async fn those_who_never_asked_give_way_first_then_those_who_asked_longest_ago() {
+        let seats = Seats::new(8, CancellationToken::new());
+        let mut open = Vec::new();
+        for _ in 0..8 {
+            open.push(seats.take().await.unwrap());
+        }
+        // The fourth has not asked, nor has the last, which has only just come.
+        for at in [0, 1, 2, 4, 5, 6] {
+            open[at].asked();
+        }
+        open[0].set_waiting(true);
+        assert_eq!(leaving(&seats, &open), [3]);
+        assert!(open[3].closing().is_cancelled());
+        drop(open.remove(3));
+        open.push(seats.take().await.unwrap());
+        open[1].asked();
+        assert_eq!(leaving(&seats, &open), [2]);
+    }
+
+    #[tokio::test]
+    async fn nobody_who_waits_for_an_answer_gives_way() {
+        let seats = Seats::new(2, CancellationToken::new());
+        let open = [seats.take().await.unwrap(), seats.take().await.unwrap()];
+        open.iter().for_each(|seat| seat.set_waiting(true));
+        assert!(seats.take().await.is_none());
+        drop(open);
+        assert!(seats.take().await.is_some());
+    }
+}

@@ -1,0 +1,135 @@
+//! The ports of the server, all opened before any is served.
+
+use super::connection::Surface;
+use super::socket::SocketFile;
+use crate::server::context::Config;
+use socket2::{Domain, Protocol, Socket, Type};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::net::UnixListener;
+use tokio_util::either::Either;
+
+/// Connections the kernel holds for us before we take them.
+const BACKLOG: i32 = 4096;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    #[error(
+        "cannot listen on {address} for {purpose}: {source}. Choose a free address, or stop what \
+         holds it"
+    )]
+    Listen {
+        address: String,
+        purpose: &'static str,
+        source: io::Error,
+    },
+    #[error("cannot start a server thread: {0}")]
+    Thread(io::Error),
+}
+
+/// With the address that it has got.
+type Bound = (TcpListener, SocketAddr);
+
+pub struct ClientPort {
+    pub listener: Either<TcpListener, (UnixListener, SocketFile)>,
+    pub surface: Surface,
+    /// If the node has a certificate.
+    pub needs_tls: bool,
+}
+
+#[derive(Default)]
+pub struct Listeners {
+    pub clients: Vec<ClientPort>,
+    /// Of the ports that serve gRPC over TCP.
+    pub client_addrs: Vec<SocketAddr>,
+    pub admin: Option<Bound>,
+    /// With whether they have TLS.
+    pub monitors: Vec<(Bound, bool)>,
+}
+
+impl Listeners {
+    pub fn open(config: &Config) -> Result<Self, ServeError> {
+        let failed = |address: String, purpose| {
+            move |source| ServeError::Listen {
+                address,
+                purpose,
+                source,
+            }
+        };
+        let open = |address: &SocketAddr, purpose| {
+            listen(*address, config.reuses_ports).map_err(failed(address.to_string(), purpose))
+        };
+        let port = |listener, surface, needs_tls| ClientPort {
+            listener,
+            surface,
+            needs_tls,
+        };
+        let surface = if config.listen_http.is_empty() {
+            Surface::All
+        } else {
+            Surface::Grpc
+        };
+        let mut all = Self::default();
+        for address in &config.listen_client {
+            let (listener, bound) = open(address, "clients")?;
+            let needs_tls = !config.listen_plaintext.contains(address);
+            all.clients
+                .push(port(Either::Left(listener), surface, needs_tls));
+            all.client_addrs.push(bound);
+        }
+        for address in &config.listen_http {
+            let (listener, _) = open(address, "clients of plain HTTP")?;
+            all.clients
+                .push(port(Either::Left(listener), Surface::Http, true));
+        }
+        for path in &config.listen_unix {
+            let unix =
+                SocketFile::listen(path).map_err(failed(path.display().to_string(), "clients"))?;
+            all.clients.push(port(Either::Right(unix), surface, true));
+        }
+        if let Some(address) = &config.listen_admin {
+            all.admin = Some(open(address, "the admin service")?);
+        }
+        for (addresses, has_tls) in [
+            (&config.listen_metrics, false),
+            (&config.listen_metrics_tls, true),
+        ] {
+            for address in addresses {
+                all.monitors.push((open(address, "metrics")?, has_tls));
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// One listener per address and not one per thread: with a port shared by several listeners the
+/// kernel spreads connections by hash, which leaves threads idle when there are few, and a second
+/// process on the port would go unnoticed.
+fn listen(address: SocketAddr, is_shared: bool) -> io::Result<Bound> {
+    let domain = Domain::for_address(address);
+    let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_reuse_port(is_shared)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    let listener = TcpListener::from(socket);
+    let bound = listener.local_addr()?;
+    Ok((listener, bound))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_shared_only_on_request() {
+        for is_shared in [false, true] {
+            let (_first, address) = listen(([127, 0, 0, 1], 0).into(), is_shared).unwrap();
+            assert_eq!(listen(address, is_shared).is_ok(), is_shared);
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Ports and connections: listening, TLS, the connection limit, and receiving requests.
+//!
+//! `connection` detects the HTTP version and passes each request to `grpc` or `http`.
+
+pub mod admin_port;
+pub mod bdp;
+pub mod client_io;
+pub mod connection;
+pub mod connection_limit;
+pub mod listeners;
+pub mod monitor_port;
+pub mod receive;
+pub mod secure;
+pub mod socket;

@@ -1,0 +1,210 @@
+//! A request as it arrives: counted from its first byte on, and not awaited for ever.
+//!
+//! Must not know: what is in a request.
+
+use super::connection::Connection;
+use crate::service::Status;
+use crate::service::budget::{Held, Share};
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, Stream, StreamExt};
+use h2::RecvStream;
+use http::HeaderMap;
+use http_body::{Body, Frame};
+use http_body_util::{BodyExt, Either};
+use hyper::body::Incoming;
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// What a request takes before any of its body is here, and with each header.
+const OPEN_REQUEST_BYTES: usize = 4 << 10;
+const HEADER_BYTES: usize = 128;
+
+/// How long a client may be as slow as it likes. From then on it must have kept this pace on
+/// average, in either direction: half a megabit a second.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PACE_BYTES_PER_S: usize = 64 << 10;
+
+/// When a client that began then must have moved more than so many bytes.
+pub fn due(began: Instant, moved: usize) -> Instant {
+    let allowed = Duration::from_secs((moved / PACE_BYTES_PER_S) as u64);
+    began + PATIENCE + allowed
+}
+
+/// The body of a request in either version of HTTP.
+pub type Pieces = Either<Incoming, RequestBody>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unreceived {
+    Broken(String),
+    TooSlow,
+    NoRoom,
+}
+
+/// Collects a body, in one piece and counted for as long as the second value lives.
+///
+/// `bytes_max` tells from what is here how much it may become, or refuses it.
+pub async fn receive<B, E>(
+    connection: &Connection,
+    headers: &HeaderMap,
+    mut body: B,
+    bytes_max: impl Fn(&[u8]) -> Result<usize, E>,
+) -> Result<(Bytes, Held), E>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: Display,
+    E: From<Unreceived>,
+{
+    let _unfinished = connection.unfinished();
+    let head_bytes = headers.values().map(|value| HEADER_BYTES + value.len());
+    let open_bytes = OPEN_REQUEST_BYTES + head_bytes.sum::<usize>();
+    let mut held = connection
+        .client
+        .received
+        .hold(open_bytes)
+        .ok_or(Unreceived::NoRoom)?;
+    let began = Instant::now();
+    let mut whole = Vec::new();
+    let mut whole_max = usize::MAX;
+    loop {
+        let frame = match timeout_at(due(began, whole.len()), body.frame()).await {
+            Ok(Some(Ok(frame))) => frame,
+            Ok(Some(Err(error))) => return Err(Unreceived::Broken(error.to_string()).into()),
+            Ok(None) => return Ok((whole.into(), held)),
+            Err(_) => return Err(Unreceived::TooSlow.into()),
+        };
+        // Trailers of a request mean nothing to us.
+        let Ok(piece) = frame.into_data() else {
+            continue;
+        };
+        if whole.is_empty() && body.is_end_stream() {
+            bytes_max(&piece)?;
+            return Ok((piece, held));
+        }
+        // Copied, because a small piece would keep the whole buffer that it was read into.
+        let needed = whole.len() + piece.len();
+        let capacity = needed.next_power_of_two().min(whole_max.max(needed));
+        if capacity > whole.capacity() {
+            if !held.grow(capacity - whole.capacity()) {
+                return Err(Unreceived::NoRoom.into());
+            }
+            whole.reserve_exact(capacity - whole.len());
+        }
+        whole.extend_from_slice(&piece);
+        whole_max = bytes_max(&whole)?;
+    }
+}
+
+/// Cuts a body into messages as it arrives. `first_len` says how long the first one is, once all of
+/// it is there. What is left at the end is handed out as it is.
+pub fn split<P, E, F>(
+    pieces: P,
+    share: &Arc<Share>,
+    first_len: F,
+) -> impl Stream<Item = Result<Bytes, Status>> + use<P, E, F>
+where
+    P: Stream<Item = Result<Bytes, E>> + Unpin,
+    E: Display,
+    F: FnMut(&[u8]) -> Result<Option<usize>, Status>,
+{
+    let state = (pieces.fuse(), BytesMut::new(), share.nothing(), first_len);
+    stream::try_unfold(
+        state,
+        |(mut pieces, mut buffer, mut held, mut first_len)| async move {
+            let len = loop {
+                if let Some(len) = first_len(&buffer)? {
+                    break len;
+                }
+                match pieces.next().await {
+                    Some(Ok(piece)) if held.grow(piece.len()) => buffer.extend_from_slice(&piece),
+                    Some(Ok(_)) => return Err(Unreceived::NoRoom.into()),
+                    Some(Err(error)) => return Err(Unreceived::Broken(error.to_string()).into()),
+                    None if buffer.is_empty() => return Ok(None),
+                    None => break buffer.len(),
+                }
+            };
+            held.shrink(len);
+            let message = buffer.split_to(len).freeze();
+            if len > buffer.len() {
+                // A small rest, which is all that is counted, would keep the whole allocation.
+                buffer = BytesMut::from(&buffer[..]);
+            }
+            Ok(Some((message, (pieces, buffer, held, first_len))))
+        },
+    )
+}
+
+pub struct RequestBody {
+    stream: RecvStream,
+    /// Taken from the stream and not handed out yet.
+    first: Option<Result<Bytes, h2::Error>>,
+}
+
+impl RequestBody {
+    pub fn new(stream: RecvStream) -> Self {
+        Self {
+            stream,
+            first: None,
+        }
+    }
+
+    /// The whole body, if it is here in one piece: most requests come like this, and nothing is
+    /// copied, counted or timed for them.
+    pub async fn at_once(&mut self) -> Option<Bytes> {
+        let next = poll_fn(|task| Poll::Ready(self.poll_data(task))).await;
+        match next {
+            Poll::Ready(Some(Ok(piece))) if self.stream.is_end_stream() => Some(piece),
+            Poll::Ready(first) => {
+                self.first = first;
+                None
+            }
+            Poll::Pending => None,
+        }
+    }
+
+    fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
+        let piece = ready!(self.stream.poll_data(task));
+        if let Some(Ok(piece)) = &piece {
+            // The window must be given back or the client stalls; it fails only on a dead stream.
+            let _ = self.stream.flow_control().release_capacity(piece.len());
+        }
+        Poll::Ready(piece)
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = h2::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
+        let piece = match self.first.take() {
+            Some(first) => Some(first),
+            None => ready!(self.poll_data(task)),
+        };
+        Poll::Ready(piece.map(|piece| piece.map(Frame::data)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_none() && self.stream.is_end_stream()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_sends_little_for_long_is_late_and_a_large_request_has_its_time() {
+        let began = Instant::now();
+        assert_eq!(due(began, 0) - began, PATIENCE);
+        assert_eq!(due(began, 100) - began, PATIENCE);
+        assert_eq!((due(began, 1 << 20) - began).as_secs(), 30 + 16);
+    }
+}

@@ -1,0 +1,144 @@
+//! TLS in front of a connection: the handshake, its bounds, and callers without TLS, who hear why
+//! they are refused or are let through.
+//!
+//! Runs in the task of the connection, never in that of the listener. A caller that says nothing
+//! costs a socket for some seconds; one that has begun to speak also holds one of a bounded number
+//! of handshakes. Must not know: what is served on the connection.
+
+use super::socket::Socket;
+use quorate_api::tls::reason::explain_io;
+use quorate_api::tls::{Certificate, HandshakeFailure, Reason};
+use quorate_kv::{Caller, Identity};
+use quorate_member::tls::{Port, Side};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+
+/// Longest time from the first byte a caller may send to the end of the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Handshakes under way at once, all ports together. Each holds some tens of kilobytes.
+pub const HANDSHAKES_MAX: usize = 1024;
+
+/// How long a refused caller may take to hear why.
+const FAREWELL_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// What a browser or `curl` is told that speaks plain HTTP.
+const PLAIN_ANSWER: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\
+    Connection: close\r\nContent-Length: 58\r\n\r\n\
+    This port speaks TLS only. Use https:// instead of http://";
+
+pub type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
+
+/// Who has connected: the bearer of the certificate that was shown, if any.
+pub fn caller(stream: &Accepted<impl Socket>) -> Caller {
+    let (socket, shown) = match stream {
+        Either::Left(socket) => (socket, None),
+        Either::Right(stream) => {
+            let (socket, session) = stream.get_ref();
+            (socket, session.peer_certificates().and_then(<[_]>::first))
+        }
+    };
+    let name = shown.and_then(|shown| Certificate::parse(shown).ok()?.common_name);
+    Caller {
+        identity: name.map_or(Identity::Anonymous, |name| {
+            Identity::Certificate(name.into())
+        }),
+        address: socket.address().map(|address| address.ip()),
+    }
+}
+
+/// Shakes hands with whoever has connected; `None` when that came to nothing, which has been
+/// counted and logged then. `plaintext` is asked when the caller begins without TLS: whether it may
+/// go on like that.
+pub async fn handshake<S: Socket>(
+    port: &Port,
+    permits: &Semaphore,
+    stream: S,
+    plaintext: impl Fn() -> bool,
+) -> Option<Accepted<S>> {
+    let other = stream.address();
+    let shaking = shake(port, permits, stream, plaintext);
+    let shaken = match timeout(HANDSHAKE_TIMEOUT, shaking).await {
+        Ok(shaken) => shaken,
+        Err(_) => Err(Some(HandshakeFailure::new(
+            Reason::Timeout,
+            "the caller did not finish the handshake in time",
+        ))),
+    };
+    match shaken {
+        Ok(stream) => {
+            if matches!(stream, Either::Right(_)) {
+                port.succeeded(Side::Accept);
+            }
+            Some(stream)
+        }
+        Err(Some(failure)) => {
+            let other = other.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+            port.failed(Side::Accept, &other, &failure);
+            None
+        }
+        Err(None) => None,
+    }
+}
+
+/// `Err(None)`: the caller left without a word, as probes of a port do.
+async fn shake<S: Socket>(
+    port: &Port,
+    permits: &Semaphore,
+    mut stream: S,
+    plaintext: impl Fn() -> bool,
+) -> Result<Accepted<S>, Option<HandshakeFailure>> {
+    let first = stream.first_byte().await.ok_or(None)?;
+    // No record of TLS begins like the method of a request.
+    let is_plain = first.is_ascii_uppercase();
+    if is_plain && plaintext() {
+        return Ok(Either::Left(stream));
+    }
+    let _permit = permits.acquire().await.map_err(|_| None)?;
+    if is_plain {
+        let _ = stream.write_all(PLAIN_ANSWER).await;
+        close_gracefully(stream).await;
+        return Err(Some(HandshakeFailure::new(
+            Reason::Plaintext,
+            "the caller speaks plain HTTP to a port with TLS; it should use https://",
+        )));
+    }
+    let acceptor = TlsAcceptor::from(port.server());
+    match acceptor.accept(stream).into_fallible().await {
+        Ok(stream) => Ok(Either::Right(stream)),
+        Err((error, stream)) => {
+            close_gracefully(stream).await;
+            Err(Some(explain_io(&error)))
+        }
+    }
+}
+
+/// Closing with bytes unread would reset the connection, and the caller might lose the alert.
+async fn close_gracefully(mut stream: impl Socket) {
+    let _ = stream.shutdown().await;
+    let mut rest = [0; 4096];
+    let drained = async { while matches!(stream.read(&mut rest).await, Ok(1..)) {} };
+    // Whoever goes on talking is cut off.
+    let _ = timeout(FAREWELL_TIMEOUT, drained).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PLAIN_ANSWER;
+
+    #[test]
+    fn the_plain_answer_is_as_long_as_it_says() {
+        let text = std::str::from_utf8(PLAIN_ANSWER).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+        assert!(
+            head.contains(&format!("Content-Length: {}", body.len())),
+            "{text}"
+        );
+    }
+}

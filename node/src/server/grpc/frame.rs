@@ -1,0 +1,360 @@
+//! gRPC's frame around a message, and its trailers.
+//!
+//! Hostile frames end here: a length is checked before the bytes it announces are awaited.
+//! Must not know: methods.
+//! Caveat: gzip is read and not written; a client that compresses takes plain answers as well.
+
+use super::protobuf::FRAME_HEADER_BYTES;
+use crate::server::conn::connection::Connection;
+use crate::server::conn::receive::{RequestBody, Unreceived, due, receive, split};
+use crate::service::budget::Held;
+use crate::service::{Code, Status, errors};
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
+use futures_util::{Stream, TryStreamExt};
+use h2::{Reason, RecvStream, SendStream};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use http_body_util::BodyExt;
+use std::future::poll_fn;
+use std::io::Read;
+use std::sync::Arc;
+use tokio::time::{Instant, timeout_at};
+
+const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+
+/// A compressed message is unfolded by so much at a time.
+const INFLATE_BYTES: usize = 64 << 10;
+
+/// The messages in frames that we have made.
+pub fn messages(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let frame = frames.split_off(..announced(frames, usize::MAX).ok()??)?;
+        frame.get(FRAME_HEADER_BYTES..)
+    })
+}
+
+/// The messages of a call in which the client may send many, each whenever it likes.
+pub fn read_messages(
+    connection: &Connection,
+    headers: &HeaderMap,
+    body: RecvStream,
+) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
+    let (bytes_max, encoding) = (
+        connection.context.receive_bytes_max(),
+        check_encoding(headers),
+    );
+    let share = Arc::clone(&connection.client.received);
+    let pieces = RequestBody::new(body).into_data_stream();
+    let frames = split(pieces, &share, move |so_far| {
+        Ok(announced(so_far, bytes_max)?.filter(|len| *len <= so_far.len()))
+    });
+    frames.and_then(move |frame| {
+        let (encoding, mut held) = (encoding.clone(), share.nothing());
+        async move {
+            match strip_frame(frame, bytes_max)? {
+                (false, message) => Ok(message),
+                (true, packed) => {
+                    encoding?;
+                    Box::pin(inflate(&packed, bytes_max, &mut held)).await
+                }
+            }
+        }
+    })
+}
+
+/// A message as it came, and what it holds of its connection's share.
+pub struct Message {
+    pub bytes: Bytes,
+    /// `None` for one that came at once: those are small.
+    pub held: Option<Held>,
+}
+
+/// Reads the one message of a unary call. Shares the bytes it arrived in when they are in one
+/// piece.
+pub async fn read_message(
+    connection: &Connection,
+    headers: &HeaderMap,
+    body: RecvStream,
+) -> Result<Message, Status> {
+    let bytes_max = connection.context.receive_bytes_max();
+    let mut body = RequestBody::new(body);
+    let (frame, held) = match body.at_once().await {
+        Some(frame) => (frame, None),
+        None => {
+            let frame_bytes = |so_far: &[u8]| check_length(so_far, bytes_max);
+            let (frame, held) = receive(connection, headers, body, frame_bytes).await?;
+            (frame, Some(held))
+        }
+    };
+    let (is_compressed, bytes) = strip_frame(frame, bytes_max)?;
+    if !is_compressed {
+        return Ok(Message { bytes, held });
+    }
+    check_encoding(headers)?;
+    let held = held.or_else(|| connection.client.received.hold(0));
+    let mut held = held.ok_or(errors::TOO_MANY_REQUESTS)?;
+    let bytes = inflate(&bytes, bytes_max, &mut held).await?;
+    Ok(Message {
+        bytes,
+        held: Some(held),
+    })
+}
+
+impl From<Unreceived> for Status {
+    fn from(unreceived: Unreceived) -> Self {
+        match unreceived {
+            Unreceived::Broken(how) => Self::new(
+                Code::Cancelled,
+                format!("grpc: the request broke off: {how}"),
+            ),
+            Unreceived::TooSlow => Self::new(
+                Code::DeadlineExceeded,
+                "quorate: the request took too long to arrive",
+            ),
+            Unreceived::NoRoom => errors::TOO_MANY_REQUESTS,
+        }
+    }
+}
+
+/// How long the first frame is, once its header is here. Refuses a message by that length.
+fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+    let Some(header) = so_far.first_chunk::<FRAME_HEADER_BYTES>() else {
+        return Ok(None);
+    };
+    let len = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
+    if len > bytes_max {
+        let text = format!("grpc: received message larger than max ({len} vs. {bytes_max})");
+        return Err(Status::new(Code::ResourceExhausted, text));
+    }
+    Ok(Some(FRAME_HEADER_BYTES + len))
+}
+
+/// How long the one frame of a unary call will be, at most.
+fn check_length(so_far: &[u8], bytes_max: usize) -> Result<usize, Status> {
+    let len = announced(so_far, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
+    if so_far.len() > len {
+        return Err(Status::new(
+            Code::Internal,
+            "grpc: more bytes than the one message of a unary call announces",
+        ));
+    }
+    Ok(len)
+}
+
+fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Status> {
+    let frame_bytes = check_length(&frame, bytes_max)?;
+    let Some(&flag) = frame.first().filter(|_| frame.len() >= FRAME_HEADER_BYTES) else {
+        return Err(Status::new(
+            Code::Internal,
+            "grpc: the request ended before its message began",
+        ));
+    };
+    if flag > 1 {
+        let text = format!("grpc: received unexpected payload format {flag}");
+        return Err(Status::new(Code::Internal, text));
+    }
+    if frame.len() < frame_bytes {
+        return Err(Status::new(
+            Code::Internal,
+            "grpc: the request ended inside its message",
+        ));
+    }
+    Ok((flag == 1, frame.split_off(FRAME_HEADER_BYTES)))
+}
+
+/// Whether a compressed message is compressed in the one way that we read, etcd's.
+fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
+    match headers.get(GRPC_ENCODING).map(HeaderValue::as_bytes) {
+        Some(b"gzip") => Ok(()),
+        None | Some(b"" | b"identity") => Err(Status::new(
+            Code::Internal,
+            "grpc: compressed flag set with identity or empty encoding",
+        )),
+        Some(encoding) => Err(Status::new(
+            Code::Unimplemented,
+            format!(
+                "grpc: Decompressor is not installed for grpc-encoding {:?}",
+                String::from_utf8_lossy(encoding)
+            ),
+        )),
+    }
+}
+
+/// Decompresses a message step by step: each is counted before it is made, and others get a turn
+/// between them, so that a small message that unfolds into a large one costs them nothing.
+async fn inflate(packed: &[u8], bytes_max: usize, held: &mut Held) -> Result<Bytes, Status> {
+    let mut from = MultiGzDecoder::new(packed);
+    let mut message = Vec::new();
+    loop {
+        if message.capacity() - message.len() < INFLATE_BYTES {
+            let more = message.len().max(INFLATE_BYTES);
+            if !held.grow(more) {
+                return Err(errors::TOO_MANY_REQUESTS);
+            }
+            message.reserve_exact(more);
+        }
+        let mut step = (&mut from).take(INFLATE_BYTES as u64);
+        let len = step.read_to_end(&mut message).map_err(|error| {
+            let text = format!("grpc: failed to decompress the received message: {error}");
+            Status::new(Code::Internal, text)
+        })?;
+        if message.len() > bytes_max {
+            let text =
+                format!("grpc: received message after decompression larger than max {bytes_max}");
+            return Err(Status::new(Code::ResourceExhausted, text));
+        }
+        if len < INFLATE_BYTES {
+            return Ok(message.into());
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+pub fn trailers(status: &Status) -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(2);
+    trailers.insert(GRPC_STATUS, HeaderValue::from(status.code as i32));
+    if !status.message.is_empty() {
+        let text = escape(&status.message);
+        let value = HeaderValue::from_str(&text).expect("escaped text is printable ASCII");
+        trailers.insert(GRPC_MESSAGE, value);
+    }
+    trailers
+}
+
+/// gRPC's percent-encoding: everything but printable ASCII, and the percent sign itself.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for &byte in text.as_bytes() {
+        if (b' '..=b'~').contains(&byte) && byte != b'%' {
+            escaped.push(char::from(byte));
+        } else {
+            escaped.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    escaped
+}
+
+/// Sends `bytes` as the client's window allows.
+pub async fn send(stream: &mut SendStream<Bytes>, mut bytes: Bytes) -> Result<(), h2::Error> {
+    let (began, whole) = (Instant::now(), bytes.len());
+    while !bytes.is_empty() {
+        stream.reserve_capacity(bytes.len());
+        let due = due(began, whole - bytes.len());
+        let capacity = poll_fn(|task| stream.poll_capacity(task));
+        let len = match timeout_at(due, capacity).await {
+            Ok(Some(len)) => len?.min(bytes.len()),
+            Ok(None) => return Err(Reason::CANCEL.into()),
+            Err(_) => {
+                stream.send_reset(Reason::CANCEL);
+                return Err(Reason::CANCEL.into());
+            }
+        };
+        stream.send_data(bytes.split_to(len), false)?;
+    }
+    Ok(())
+}
+
+/// As [`send`], for as long as it takes: a watcher may stop reading, and go on later.
+pub async fn send_patiently(
+    stream: &mut SendStream<Bytes>,
+    mut bytes: Bytes,
+) -> Result<(), h2::Error> {
+    while !bytes.is_empty() {
+        stream.reserve_capacity(bytes.len());
+        let capacity = poll_fn(|task| stream.poll_capacity(task)).await;
+        let len = capacity.ok_or(Reason::CANCEL)??.min(bytes.len());
+        stream.send_data(bytes.split_to(len), false)?;
+    }
+    Ok(())
+}
+
+/// `None` when the client leaves first.
+pub async fn while_open<T>(
+    stream: &mut SendStream<Bytes>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        _ = poll_fn(|task| stream.poll_reset(task)) => None,
+    }
+}
+
+pub fn trailers_ok() -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
+    trailers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAX: usize = 100;
+
+    fn strip(frame: &[u8]) -> Result<(bool, Bytes), Status> {
+        strip_frame(Bytes::copy_from_slice(frame), MAX)
+    }
+
+    #[test]
+    fn a_whole_frame_gives_its_message() {
+        let message = Bytes::from_static(&[7, 8]);
+        assert_eq!(strip(&[0, 0, 0, 0, 2, 7, 8]).unwrap(), (false, message));
+        assert_eq!(strip(&[0, 0, 0, 0, 0]).unwrap(), (false, Bytes::new()));
+        assert!(strip(&[1, 0, 0, 0, 1, 7]).unwrap().0, "compressed");
+    }
+
+    #[test]
+    fn hostile_frames_are_refused_with_what_is_wrong() {
+        let cases: [(&[u8], Code, &str); 7] = [
+            (&[], Code::Internal, "before its message began"),
+            (&[0, 0, 0], Code::Internal, "before its message began"),
+            (&[0, 0, 0, 0, 2, 7], Code::Internal, "inside its message"),
+            (&[0, 0, 0, 0, 1, 7, 8], Code::Internal, "more bytes"),
+            (
+                &[0, 0, 0, 0, 101],
+                Code::ResourceExhausted,
+                "larger than max (101 vs. 100)",
+            ),
+            (
+                &[0, 255, 255, 255, 255],
+                Code::ResourceExhausted,
+                "(4294967295 vs. 100)",
+            ),
+            (&[9, 0, 0, 0, 1, 7], Code::Internal, "payload format 9"),
+        ];
+        for (frame, code, text) in cases {
+            let status = strip(frame).expect_err("hostile");
+            assert_eq!(status.code, code, "{frame:?}");
+            assert!(
+                status.message.contains(text),
+                "{frame:?}: {}",
+                status.message
+            );
+        }
+    }
+
+    #[test]
+    fn an_encoding_that_is_not_read_is_named() {
+        let check = |encoding: &'static str| {
+            let encoding = HeaderValue::from_static(encoding);
+            check_encoding(&HeaderMap::from_iter([(GRPC_ENCODING, encoding)]))
+        };
+        assert_eq!(check("gzip"), Ok(()));
+        let status = check("snappy").expect_err("unknown");
+        assert_eq!(status.code, Code::Unimplemented);
+        assert!(status.message.contains("\"snappy\""));
+        let status = check("identity").expect_err("not compressed");
+        assert_eq!(status.code, Code::Internal);
+    }
+
+    #[test]
+    fn messages_for_trailers_are_printable_ascii() {
+        assert_eq!(escape("100 % ü\n"), "100 %25 %C3%BC%0A");
+        let status = Status::new(Code::Unavailable, "ü");
+        assert_eq!(trailers(&status).get("grpc-message").unwrap(), "%C3%BC");
+        assert_eq!(trailers(&status).get("grpc-status").unwrap(), "14");
+    }
+}

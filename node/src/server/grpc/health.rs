@@ -1,0 +1,37 @@
+//! `grpc.health.v1`: whether this member serves clients.
+
+use crate::service::{Code, Service, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
+
+/// Services that may be asked about; the empty name is the whole node.
+const SERVICES: [&str; 4] = [
+    "",
+    "etcdserverpb.KV",
+    "etcdserverpb.Cluster",
+    "etcdserverpb.Maintenance",
+];
+
+pub fn check(
+    service: &Service,
+    request: &HealthCheckRequest,
+) -> Result<HealthCheckResponse, Status> {
+    if !SERVICES.contains(&request.service.as_str()) {
+        return Err(Status::new(Code::NotFound, "unknown service"));
+    }
+    Ok(watched(service, &request.service))
+}
+
+/// What a watcher is told; an unknown service is part of the answer there.
+pub fn watched(service: &Service, name: &str) -> HealthCheckResponse {
+    let status = if !SERVICES.contains(&name) {
+        ServingStatus::ServiceUnknown
+    } else if service.is_serving() {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::NotServing
+    };
+    HealthCheckResponse {
+        status: status.into(),
+    }
+}

@@ -1,0 +1,333 @@
+//! gRPC without a framework: routes by path, takes the message out of its frame, makes the call in
+//! place and writes answer and trailers by hand.
+//!
+//! A unary call costs no task and no box of its own here, which is most of what separates a
+//! request of a few microseconds from one of ten or more.
+//! Must not know: messages.
+
+pub mod admin;
+pub mod auth;
+pub mod convert;
+pub mod dispatch;
+pub mod frame;
+pub mod health;
+pub mod inspect;
+pub mod methods;
+pub mod protobuf;
+pub mod reflection;
+pub mod spans;
+pub mod streams;
+pub mod txn_wire;
+pub mod watch_wire;
+
+use crate::server::conn::connection::Connection;
+use crate::service::budget::SMALL_BYTES;
+use crate::service::{ApiVersion, Code, Status, Terms, errors};
+use bytes::Bytes;
+use frame::{
+    Message, messages, read_message, read_messages, send, send_patiently, trailers, trailers_ok,
+    while_open,
+};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::{HeaderMap, HeaderName, HeaderValue, header, request};
+use methods::{Kind, Method, Rpc, unknown};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::time::Duration;
+
+const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+const CONTENT_TYPE_GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+
+/// Only one in so many short messages of a stream asks whether the client has room: that wakes it.
+const UNASKED_SENDS_MAX: usize = 8;
+
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+pub async fn serve(
+    connection: &Connection,
+    head: request::Parts,
+    body: RecvStream,
+    mut respond: SendResponse<Bytes>,
+) {
+    let context = &*connection.context;
+    let path = head.uri.path();
+    let Some(method) = context.methods.find(path) else {
+        return refuse(&mut respond, &unknown(path));
+    };
+    method.counters.started.inc();
+    let _timer = method.counters.handling.as_ref().map(|it| it.start_timer());
+    let handled = Handled(method, Code::Cancelled);
+    let spans = context.spans.as_ref();
+    let mut span = spans.and_then(|it| it.begin(path, &head.headers, context.service.unix_ms()));
+    let ended = match method.kind {
+        Kind::Unary => {
+            unary(
+                connection,
+                method,
+                head.headers,
+                body,
+                &mut respond,
+                &mut span,
+            )
+            .await
+        }
+        _ if method.rpc == Rpc::Reflection => {
+            let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
+            return handled.with(code);
+        }
+        _ => {
+            Box::pin(streamed(
+                connection,
+                method,
+                head.headers,
+                body,
+                &mut respond,
+            ))
+            .await
+        }
+    };
+    let code = ended.unwrap_or_else(|status| {
+        if status == errors::TOO_MANY_REQUESTS {
+            context.metrics.server.refused_overload.inc();
+        }
+        refuse(&mut respond, &status);
+        status.code
+    });
+    if let Some((spans, span)) = spans.zip(span) {
+        spans.end(span, code);
+    }
+    handled.with(code);
+}
+
+/// Counts a call when it ends, also with its connection: dashboards take started less handled for
+/// the streams that are open.
+struct Handled<'a>(&'a Method, Code);
+
+impl Handled<'_> {
+    fn with(mut self, code: Code) {
+        self.1 = code;
+    }
+}
+
+impl Drop for Handled<'_> {
+    fn drop(&mut self) {
+        self.0.counters.handled[self.1 as usize].inc();
+    }
+}
+
+/// What the metadata of a call say.
+pub fn terms(headers: &HeaderMap, bytes: usize) -> Terms {
+    let version = headers.get(CLIENT_API_VERSION);
+    Terms {
+        api_version: ApiVersion::read(version.map(HeaderValue::as_bytes)),
+        needs_leader: headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
+        bytes,
+    }
+}
+
+/// Makes a unary call within its deadline, and returns the framed answer.
+pub async fn call(
+    connection: &Connection,
+    rpc: Rpc,
+    headers: HeaderMap,
+    message: Message,
+) -> Result<Bytes, Status> {
+    let uncounted = if message.held.is_some() {
+        0
+    } else {
+        message.bytes.len()
+    };
+    let client = connection.client_of(&headers).await;
+    let call = client.call(terms(&headers, uncounted));
+    let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
+    // They may be many times larger than they were on the wire, and the answer may take long.
+    drop(headers);
+    let service = &connection.context.service;
+    let mut answer = pin!(dispatch::answer(
+        &connection.context,
+        call,
+        rpc,
+        message.bytes
+    ));
+    match timeout {
+        Some(timeout) => service.within(timeout, answer.as_mut()).await,
+        None => answer.await,
+    }
+}
+
+async fn unary(
+    connection: &Connection,
+    method: &Method,
+    headers: HeaderMap,
+    body: RecvStream,
+    respond: &mut SendResponse<Bytes>,
+    span: &mut Option<spans::Open>,
+) -> Result<Code, Status> {
+    let metrics = &connection.context.metrics.server;
+    let message = read_message(connection, &headers, body).await?;
+    if let Some(span) = span {
+        span.describe(method.rpc, &message.bytes);
+    }
+    metrics
+        .client_received_bytes
+        .inc_by(message.bytes.len() as u64);
+    method.counters.received.inc();
+    // Only these wait without a limit, and must leave their queue with the client.
+    let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
+    let frame = tokio::select! {
+        biased;
+        frame = call(connection, method.rpc, headers, message) => frame?,
+        _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Code::Cancelled),
+    };
+    metrics.client_sent_bytes.inc_by(frame.len() as u64);
+    method.counters.sent.inc();
+    answer(connection, respond, frame).await;
+    Ok(Code::Ok)
+}
+
+/// An error is one that the client has yet to be told.
+async fn streamed(
+    connection: &Connection,
+    method: &Method,
+    headers: HeaderMap,
+    body: RecvStream,
+    respond: &mut SendResponse<Bytes>,
+) -> Result<Code, Status> {
+    let metrics = &connection.context.metrics.server;
+    let requests = if method.kind == Kind::BidiStream {
+        read_messages(connection, &headers, body).boxed()
+    } else {
+        stream::iter([Ok(read_message(connection, &headers, body).await?.bytes)]).boxed()
+    };
+    let (received, bytes) = (
+        method.counters.received.clone(),
+        metrics.client_received_bytes.clone(),
+    );
+    let requests = requests.inspect_ok(move |message| {
+        received.inc();
+        bytes.inc_by(message.len() as u64);
+    });
+    let failures = |direction| {
+        let api = match method.rpc {
+            Rpc::Watch => "watch",
+            Rpc::LeaseKeepAlive => "lease-keepalive",
+            _ => return None,
+        };
+        Some(metrics.stream_failures.with_label_values(&[direction, api]))
+    };
+    let unreceived = failures("receive");
+    let requests = requests.inspect_err(move |status| {
+        // A client that leaves has not failed.
+        if let Some(unreceived) = unreceived
+            .as_ref()
+            .filter(|_| status.code != Code::Cancelled)
+        {
+            unreceived.inc();
+        }
+    });
+    let mut answers = connection
+        .open(method.rpc, headers, requests.boxed())
+        .await?;
+    let Ok(mut stream) = respond.send_response(head(), false) else {
+        return Ok(Code::Cancelled);
+    };
+    let mut turns = (0..UNASKED_SENDS_MAX).cycle();
+    let status = loop {
+        let frames = match while_open(&mut stream, answers.try_next()).await {
+            Some(Ok(Some(frames))) => frames,
+            Some(Ok(None)) => break Status::new(Code::Ok, ""),
+            Some(Err(status)) => break status,
+            None => return Ok(Code::Cancelled),
+        };
+        metrics.client_sent_bytes.inc_by(frames.len() as u64);
+        method
+            .counters
+            .sent
+            .inc_by(messages(&frames).count() as u64);
+        let sent = if frames.len() <= SMALL_BYTES / UNASKED_SENDS_MAX && turns.next() != Some(0) {
+            stream.send_data(frames, false)
+        } else {
+            send_patiently(&mut stream, connection.count(frames)).await
+        };
+        if sent.is_err() {
+            failures("send").inspect(|it| it.inc());
+            return Ok(Code::Cancelled);
+        }
+    };
+    let _ = stream.send_trailers(trailers(&status));
+    Ok(status.code)
+}
+
+fn head() -> http::Response<()> {
+    let mut head = http::Response::new(());
+    head.headers_mut()
+        .insert(header::CONTENT_TYPE, CONTENT_TYPE_GRPC);
+    head
+}
+
+/// Reads the header `grpc-timeout`: up to eight digits and a unit.
+fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
+    let (unit, digits) = value.as_bytes().split_last()?;
+    if digits.is_empty() || digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let number: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    match unit {
+        b'H' => Some(Duration::from_secs(number * 3600)),
+        b'M' => Some(Duration::from_secs(number * 60)),
+        b'S' => Some(Duration::from_secs(number)),
+        b'm' => Some(Duration::from_millis(number)),
+        b'u' => Some(Duration::from_micros(number)),
+        b'n' => Some(Duration::from_nanos(number)),
+        _ => None,
+    }
+}
+
+/// Head, message and trailers. Errors mean that the client has gone, which ends the call anyway.
+async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, frame: Bytes) {
+    let Ok(mut stream) = respond.send_response(head(), false) else {
+        return;
+    };
+    let sent = if frame.len() > SMALL_BYTES {
+        send(&mut stream, connection.count(frame)).await
+    } else {
+        stream.send_data(frame, false)
+    };
+    if sent.is_ok() {
+        let _ = stream.send_trailers(trailers_ok());
+    }
+}
+
+/// A refusal is only a head.
+pub fn refuse(respond: &mut SendResponse<Bytes>, status: &Status) {
+    let mut head = head();
+    head.headers_mut().extend(trailers(status));
+    let _ = respond.send_response(head, true);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_are_read_as_grpc_writes_them() {
+        let read = |text| parse_timeout(&HeaderValue::from_static(text));
+        assert_eq!(read("5S"), Some(Duration::from_secs(5)));
+        assert_eq!(read("4999m"), Some(Duration::from_millis(4999)));
+        assert_eq!(
+            read("99999999H"),
+            Some(Duration::from_secs(99_999_999 * 3600))
+        );
+        for bad in ["", "S", "5", "-1S", "123456789S", "5x"] {
+            assert_eq!(read(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! A message from its bytes, and into a frame of gRPC.
+
+use crate::service::{Code, Status};
+use bytes::{BufMut, Bytes};
+
+/// Bytes before each message: a flag and the length.
+pub const FRAME_HEADER_BYTES: usize = 5;
+
+pub fn decode<M: prost::Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(undecodable)
+}
+
+pub fn undecodable(error: prost::DecodeError) -> Status {
+    Status::new(
+        Code::Internal,
+        format!("grpc: error unmarshalling request: {error}"),
+    )
+}
+
+pub fn encode<M: prost::Message>(message: &M) -> Result<Bytes, Status> {
+    let mut frame = Vec::new();
+    put_header(&mut frame, message.encoded_len())?;
+    message.encode_raw(&mut frame);
+    Ok(frame.into())
+}
+
+/// Begins a frame, and makes room for its message.
+pub fn put_header(frame: &mut Vec<u8>, len: usize) -> Result<(), Status> {
+    let Ok(wire_len) = u32::try_from(len) else {
+        let text = format!(
+            "grpc: trying to send message larger than max ({len} vs. {})",
+            u32::MAX
+        );
+        return Err(Status::new(Code::ResourceExhausted, text));
+    };
+    frame.reserve(FRAME_HEADER_BYTES + len);
+    frame.put_u8(0);
+    frame.put_u32(wire_len);
+    Ok(())
+}

@@ -1,0 +1,196 @@
+//! The calls that are streams: messages in, framed messages out, for gRPC and the gateway alike.
+//!
+//! Nothing is read or made until the answers are polled, so a client that takes nothing costs
+//! nothing more. Must not know: HTTP, what a call means.
+
+use super::convert;
+use super::health;
+use super::methods::Rpc;
+use super::protobuf::{decode, encode};
+use super::watch_wire;
+use crate::server::context::Context;
+use crate::server::http::reply::{unless, when_woken};
+use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
+use bytes::Bytes;
+use futures_util::future::{self, FutureExt};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use quorate_api::limits::ETCD_STORAGE_VERSION;
+use quorate_api::{etcdserverpb as pb, v3electionpb};
+use quorate_kv::{LeaseId, Revision};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a health watcher's answer is looked at again.
+const HEALTH_INTERVAL: Duration = Duration::from_millis(250);
+/// Keep-alives of one stream that are under way at once. Their answers keep their order.
+const KEEP_ALIVES_MAX: usize = 256;
+
+/// Of a snapshot in one message, as in etcd.
+const BLOB_BYTES: usize = 32 << 10;
+
+/// One message each.
+pub type Requests = BoxStream<'static, Result<Bytes, Status>>;
+/// One frame or several each. The first error ends the call.
+pub type Answers = BoxStream<'static, Result<Bytes, Status>>;
+
+/// A call that outlives the request with which it began.
+pub struct Streamed {
+    pub context: Arc<Context>,
+    pub client: Client,
+}
+
+impl Streamed {
+    pub async fn open(
+        self,
+        rpc: Rpc,
+        terms: Terms,
+        mut requests: Requests,
+    ) -> Result<Answers, Status> {
+        let this = Arc::new(self);
+        let shutdown = this.context.shutdown.clone();
+        // Most streams would never end, and keep the node from stopping.
+        let stopped = shutdown.cancelled_owned().map(|()| errors::STOPPED);
+        if rpc == Rpc::HealthWatch {
+            return Ok(unless(this.health(only(&mut requests).await?), stopped));
+        }
+        let leader_lost = this.client.call(terms).open_stream()?;
+        let answers = match rpc {
+            Rpc::Watch => this.watch(requests)?,
+            Rpc::LeaseKeepAlive => this.keep_alive(requests),
+            Rpc::RangeStream => this.range(only(&mut requests).await?)?,
+            Rpc::Snapshot => this.snapshot(only(&mut requests).await?).await?,
+            Rpc::Observe => this.observe(only(&mut requests).await?),
+            _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
+        };
+        let ended = future::select(stopped.boxed(), leader_lost.boxed());
+        Ok(unless(answers, ended.map(|it| it.factor_first().0)))
+    }
+
+    /// The terms were checked when the stream began: an election does not end it.
+    fn call(&self) -> Call<'_> {
+        self.client.call(Terms::default())
+    }
+
+    fn header(&self, revision: Revision) -> Option<pb::ResponseHeader> {
+        Some(convert::header(&self.context.service.member(), revision))
+    }
+
+    /// Goes on when the client has finished asking.
+    fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
+        let watches = Arc::new(self.call().watch()?);
+        let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
+            let (responses, context) = (watches.next().await?, &this.context);
+            let member = context.service.member();
+            let frames = watch_wire::encode(&responses, &member, context.receive_bytes_max())?;
+            Ok(Some((frames, (this, watches))))
+        });
+        let failures = requests.try_filter_map(move |message| {
+            let watches = Arc::clone(&watches);
+            async move {
+                watch_wire::carry_out(decode(message)?, &watches).await?;
+                Ok(None)
+            }
+        });
+        Ok(stream::select(when_woken(failures.boxed()), answers).boxed())
+    }
+
+    /// Those that have come together are renewed together.
+    fn keep_alive(self: Arc<Self>, requests: Requests) -> Answers {
+        let batches = stream::unfold((self, requests.fuse()), |(this, mut requests)| async {
+            let mut messages = vec![requests.next().await?];
+            while messages.len() < KEEP_ALIVES_MAX
+                && let Some(Some(message)) = future::poll_immediate(requests.next()).await
+            {
+                messages.push(message);
+            }
+            let answers = future::join_all(messages.into_iter().map(|it| this.renew(it))).await;
+            Some((stream::iter(answers), (this, requests)))
+        });
+        batches.flatten().boxed()
+    }
+
+    async fn renew(&self, message: Result<Bytes, Status>) -> Result<Bytes, Status> {
+        let pb::LeaseKeepAliveRequest { id } = decode(message?)?;
+        let (revision, ttl) = self.call().keep_alive(LeaseId(id)).await?;
+        let (header, ttl) = (self.header(revision), ttl.unwrap_or(0).cast_signed());
+        encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
+    }
+
+    fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Answers, Status> {
+        let pages = Pages::new(
+            convert::range(request),
+            self.context.config.max_request_bytes,
+        )?;
+        let answers = stream::try_unfold((self, pages), |(this, mut pages)| async {
+            if pages.is_done() {
+                return Ok(None);
+            }
+            let page = pages.next(this.call()).await?;
+            let header = this.header(page.revision).filter(|_| pages.is_done());
+            let range_response = Some(convert::range_result(page, header));
+            Ok(Some((
+                encode(&pb::RangeStreamResponse { range_response })?,
+                (this, pages),
+            )))
+        });
+        Ok(answers.boxed())
+    }
+
+    async fn snapshot(self: Arc<Self>, _: pb::SnapshotRequest) -> Result<Answers, Status> {
+        let download = self.call().snapshot().await?;
+        let pieces = stream::try_unfold((self, download), |(this, download)| async {
+            let Some((mut piece, rest)) = download.next(&this.client).await? else {
+                return Ok::<_, Status>(None);
+            };
+            let behind_bytes = rest.remaining_bytes();
+            let frames = (0..piece.len().div_ceil(BLOB_BYTES)).map(move |_| {
+                encode(&pb::SnapshotResponse {
+                    header: None,
+                    blob: piece.split_to(piece.len().min(BLOB_BYTES)),
+                    remaining_bytes: behind_bytes + piece.len() as u64,
+                    version: ETCD_STORAGE_VERSION.to_owned(),
+                })
+            });
+            Ok(Some((stream::iter(frames), (this, rest))))
+        });
+        Ok(pieces.try_flatten().boxed())
+    }
+
+    fn observe(self: Arc<Self>, request: v3electionpb::LeaderRequest) -> Answers {
+        let answers = stream::try_unfold(
+            (self, request.name, None),
+            |(this, name, last)| async move {
+                let call = this.call();
+                let (revision, leader) = call.observe(&name, last.as_ref()).await?;
+                let (header, kv) = (
+                    this.header(revision),
+                    Some(convert::key_value(leader.clone())),
+                );
+                let frame = encode(&v3electionpb::LeaderResponse { header, kv })?;
+                Ok(Some((frame, (this, name, Some(leader)))))
+            },
+        );
+        answers.boxed()
+    }
+
+    /// The health once, and then whenever it changes.
+    fn health(self: Arc<Self>, request: tonic_health::pb::HealthCheckRequest) -> Answers {
+        let answers = stream::unfold(
+            (self, request.service, None),
+            |(this, name, told)| async move {
+                loop {
+                    let now = health::watched(&this.context.service, &name);
+                    if told != Some(now.status) {
+                        return Some((encode(&now), (this, name, Some(now.status))));
+                    }
+                    tokio::time::sleep(HEALTH_INTERVAL).await;
+                }
+            },
+        );
+        answers.boxed()
+    }
+}
+
+async fn only<M: prost::Message + Default>(requests: &mut Requests) -> Result<M, Status> {
+    decode(requests.try_next().await?.unwrap_or_default())
+}

@@ -1,0 +1,151 @@
+//! Decoding transactions, which may nest deeper than the protobuf library follows.
+//!
+//! The library recurses at most 100 messages deep, so that no input overflows the stack; a nested
+//! transaction takes two of them, and etcd accepts 128. So the recursion through transactions is
+//! here, with a bound of its own, and everything within is left to the library and its bound.
+//! Must not know: what a transaction does.
+
+use super::protobuf::undecodable;
+use crate::service::Status;
+use bytes::{Buf, Bytes};
+use prost::encoding::{DecodeContext, WireType, decode_key, merge_loop, skip_field};
+use prost::{DecodeError, Message};
+use quorate_api::etcdserverpb::request_op::Request;
+use quorate_api::etcdserverpb::{RequestOp, TxnRequest};
+use quorate_kv::command::TXN_DEPTH_MAX;
+
+/// Numbers of the fields that lead from a transaction to those within it.
+const SUCCESS: u32 = 2;
+const FAILURE: u32 = 3;
+const NESTED: u32 = 4;
+
+/// Reads a transaction. One that lies deeper than [`TXN_DEPTH_MAX`] comes out empty: validation
+/// refuses it for its depth.
+pub fn decode(mut message: Bytes) -> Result<TxnRequest, Status> {
+    let mut txn = TxnRequest::default();
+    while message.has_remaining() {
+        merge_field(&mut txn, &mut message, TXN_DEPTH_MAX).map_err(undecodable)?;
+    }
+    Ok(txn)
+}
+
+fn merge_field(txn: &mut TxnRequest, from: &mut Bytes, depth: usize) -> Result<(), DecodeError> {
+    let (field, wire_type) = decode_key(from)?;
+    let branch = match (field, wire_type) {
+        (SUCCESS, WireType::LengthDelimited) => &mut txn.success,
+        (FAILURE, WireType::LengthDelimited) => &mut txn.failure,
+        _ => return txn.merge_field(field, wire_type, from, DecodeContext::default()),
+    };
+    let mut op = RequestOp::default();
+    merge_loop(&mut op, from, DecodeContext::default(), |op, from, _| {
+        merge_op_field(op, from, depth)
+    })?;
+    branch.push(op);
+    Ok(())
+}
+
+fn merge_op_field(op: &mut RequestOp, from: &mut Bytes, depth: usize) -> Result<(), DecodeError> {
+    let (field, wire_type) = decode_key(from)?;
+    if (field, wire_type) != (NESTED, WireType::LengthDelimited) {
+        return op.merge_field(field, wire_type, from, DecodeContext::default());
+    }
+    if depth == 0 {
+        op.request = Some(Request::RequestTxn(TxnRequest::default()));
+        return skip_field(wire_type, field, from, DecodeContext::default());
+    }
+    // A field that comes twice is merged, as the library does.
+    let mut nested = match op.request.take() {
+        Some(Request::RequestTxn(nested)) => nested,
+        _ => TxnRequest::default(),
+    };
+    merge_loop(
+        &mut nested,
+        from,
+        DecodeContext::default(),
+        |nested, from, _| merge_field(nested, from, depth - 1),
+    )?;
+    op.request = Some(Request::RequestTxn(nested));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::grpc::convert;
+    use quorate_api::etcdserverpb::{PutRequest, RangeRequest};
+    use quorate_kv::validate;
+
+    fn nested(depth: usize) -> TxnRequest {
+        (1..depth).fold(TxnRequest::default(), |inner, _| TxnRequest {
+            success: vec![RequestOp {
+                request: Some(Request::RequestTxn(inner)),
+            }],
+            ..TxnRequest::default()
+        })
+    }
+
+    fn decoded(txn: &TxnRequest) -> TxnRequest {
+        decode(txn.encode_to_vec().into()).unwrap()
+    }
+
+    #[test]
+    fn transactions_nest_as_deep_as_in_etcd_and_no_deeper() {
+        let deepest = nested(TXN_DEPTH_MAX);
+        assert!(decoded(&deepest) == deepest);
+        let ops_max = TXN_DEPTH_MAX - 1;
+        assert_eq!(validate::txn(&convert::txn(deepest), ops_max), Ok(()));
+        for depth in [TXN_DEPTH_MAX + 1, TXN_DEPTH_MAX + 2, 2000] {
+            let txn = convert::txn(decoded(&nested(depth)));
+            assert!(validate::txn(&txn, usize::MAX).is_err(), "{depth}");
+        }
+    }
+
+    #[test]
+    fn what_the_library_reads_is_read_alike() {
+        let op = |request| RequestOp {
+            request: Some(request),
+        };
+        let put = op(Request::RequestPut(PutRequest {
+            key: "k".into(),
+            value: "v".into(),
+            ..PutRequest::default()
+        }));
+        let range = op(Request::RequestRange(RangeRequest::default()));
+        let inner = TxnRequest {
+            success: vec![put.clone()],
+            failure: vec![range.clone(), RequestOp { request: None }],
+            ..TxnRequest::default()
+        };
+        let txn = TxnRequest {
+            compare: vec![quorate_api::etcdserverpb::Compare::default()],
+            success: vec![op(Request::RequestTxn(inner)), range],
+            failure: vec![put],
+        };
+        let mut bytes = txn.encode_to_vec();
+        assert!(decoded(&txn) == txn);
+        // Every prefix, and every changed byte, is read or refused as the library does it.
+        for at in 0..bytes.len() {
+            let both = |bytes: &[u8]| {
+                let ours = decode(Bytes::copy_from_slice(bytes)).ok();
+                assert!(ours == TxnRequest::decode(bytes).ok(), "{at}: {bytes:?}");
+            };
+            both(&bytes[..at]);
+            for flip in [1, 2, 8, 0x80] {
+                bytes[at] ^= flip;
+                both(&bytes);
+                bytes[at] ^= flip;
+            }
+        }
+    }
+
+    #[test]
+    fn no_nesting_of_unknown_groups_overflows_the_stack() {
+        // Field 9, a group that begins and never ends.
+        let bytes = vec![9 << 3 | 3; 1 << 20];
+        assert!(decode(bytes.clone().into()).is_err());
+        let mut op = vec![2 << 3 | 2];
+        prost::encoding::encode_varint(bytes.len() as u64, &mut op);
+        op.extend(bytes);
+        assert!(decode(op.into()).is_err());
+    }
+}

@@ -1,0 +1,133 @@
+//! The web console: its files, and the door for its calls.
+//!
+//! The page is a client like any other. It calls the JSON gateway, under `/console/v3/`, as the
+//! user who has logged in, and so can do nothing that this user could not do without it. Its
+//! sources are in `console/`; `cargo xtask console` makes the files here.
+//! Must not know: what the page shows.
+
+use super::gateway;
+use super::origin;
+use super::query::get;
+use super::reply::{self, Payload, Problem};
+use crate::config::Console;
+use crate::server::conn::connection::Connection;
+use crate::server::conn::receive::Pieces;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::read::GzEncoder;
+use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use std::io::Read;
+use std::sync::OnceLock;
+
+/// Whatever a key or a value holds, it cannot become markup or code, nor be sent elsewhere.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+struct File {
+    path: &'static str,
+    content_type: &'static str,
+    bytes: &'static [u8],
+    compressed: OnceLock<Vec<u8>>,
+}
+
+macro_rules! file {
+    ($path:literal, $name:literal, $content_type:literal) => {
+        File {
+            path: concat!("/console/", $path),
+            content_type: concat!($content_type, "; charset=utf-8"),
+            bytes: include_bytes!(concat!("../../../console/", $name)),
+            compressed: OnceLock::new(),
+        }
+    };
+}
+
+static FILES: [File; 4] = [
+    file!("", "index.html", "text/html"),
+    file!("app.js", "app.js", "text/javascript"),
+    file!("app.css", "app.css", "text/css"),
+    file!("icon.svg", "icon.svg", "image/svg+xml"),
+];
+
+pub fn owns(path: &str) -> bool {
+    path == "/console" || path.starts_with("/console/")
+}
+
+/// A link to the console may stand on any page: following it fetches a file that holds no data.
+pub fn is_link(head: &request::Parts) -> bool {
+    head.method == Method::GET && matches!(head.uri.path(), "/console" | "/console/")
+}
+
+/// Whether a request may change nothing: it comes through the door of a console that is read-only,
+/// or from its page through any other.
+pub fn is_read_only(connection: &Connection, head: &request::Parts) -> bool {
+    connection.context.settings.console() == Console::ReadOnly
+        && (owns(head.uri.path()) || origin::is_from_own_page(head))
+}
+
+pub async fn answer(
+    connection: &Connection,
+    head: &request::Parts,
+    body: Pieces,
+) -> Result<Response<Payload>, Problem> {
+    let (context, path) = (&connection.context, head.uri.path());
+    if context.settings.console() == Console::Off || !context.config.gateway {
+        return Err(Problem::missing(
+            "the console is switched off",
+            "Start this member with --console=on or --console=read-only, and with its JSON gateway; \
+             on Kubernetes, set spec.console.",
+        ));
+    }
+    if let Some(route) = path.strip_prefix("/console").and_then(gateway::route) {
+        return Ok(gateway::answer(connection, head, route, body).await);
+    }
+    let response = get(head, || match FILES.iter().find(|file| file.path == path) {
+        Some(file) => Ok(file.response(head)),
+        None if path == "/console" => {
+            let mut response = reply::text(StatusCode::PERMANENT_REDIRECT, "");
+            let location = HeaderValue::from_static("console/");
+            response.headers_mut().insert(header::LOCATION, location);
+            Ok(response)
+        }
+        None => Err(Problem::missing(
+            format!("there is nothing at {path}"),
+            "The console is at /console/.",
+        )),
+    });
+    Ok(response?.map(Payload::Whole))
+}
+
+impl File {
+    fn response(&'static self, head: &request::Parts) -> Response<Bytes> {
+        let accepted = head.headers.get(header::ACCEPT_ENCODING);
+        let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let (encoding, bytes) = match accepted.split(',').any(|it| it.trim() == "gzip") {
+            true => (Some(("content-encoding", "gzip")), self.compressed()),
+            false => (None, self.bytes),
+        };
+        let response = reply::typed(StatusCode::OK, self.content_type, "");
+        let mut response = response.map(|_| Bytes::from_static(bytes));
+        let headers = [
+            ("content-security-policy", POLICY),
+            ("cross-origin-opener-policy", "same-origin"),
+            ("referrer-policy", "same-origin"),
+            ("cache-control", "no-cache"),
+            ("vary", "accept-encoding"),
+        ];
+        for (name, value) in headers.into_iter().chain(encoding) {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static(value));
+        }
+        response
+    }
+
+    fn compressed(&self) -> &[u8] {
+        self.compressed.get_or_init(|| {
+            let mut compressed = Vec::new();
+            let read = GzEncoder::new(self.bytes, Compression::best()).read_to_end(&mut compressed);
+            read.expect("memory can be read");
+            compressed
+        })
+    }
+}

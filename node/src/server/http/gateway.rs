@@ -1,0 +1,310 @@
+//! etcd's JSON gateway under `/v3/`: the calls of gRPC, with each message turned into JSON and back
+//! by its descriptor.
+//!
+//! Must not know: any message or call in particular.
+
+use super::reply::{self, Payload};
+use super::websocket;
+use crate::server::conn::connection::{Connection, READ_ONLY};
+use crate::server::conn::receive::{Pieces, receive, split};
+use crate::server::grpc;
+use crate::server::grpc::frame::{Message, messages};
+use crate::server::grpc::methods::{Kind, Method};
+use crate::server::grpc::streams::Answers;
+use crate::service::{Code, Status};
+use bytes::Bytes;
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
+use http::{HeaderMap, HeaderName, Response, StatusCode, header, request};
+use http_body_util::BodyExt;
+use prost::Message as _;
+use prost_reflect::{
+    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
+use serde_json::{Value, json};
+use std::fmt::Display;
+use std::future::ready;
+
+/// A longer message is turned into JSON away from the threads that serve.
+const SHORT_BYTES: usize = 64 << 10;
+/// A value of three bytes takes hundreds while it is converted.
+const VALUES_MAX: usize = 1 << 15;
+
+/// What follows the gateway's own part of a path.
+pub fn route(path: &str) -> Option<&str> {
+    let rest = path
+        .strip_prefix("/v3beta")
+        .or_else(|| path.strip_prefix("/v3"));
+    rest.filter(|rest| rest.starts_with('/'))
+}
+
+pub async fn answer(
+    connection: &Connection,
+    head: &request::Parts,
+    route: &str,
+    body: Pieces,
+) -> Response<Payload> {
+    let answer = match connection.context.methods.find_json(route) {
+        None => Err(Status::new(Code::NotFound, "Not Found")),
+        Some(method) if method.kind != Kind::Unary && websocket::is_asked_for(head) => {
+            connection.upgrade.get_or_init(|| head.clone());
+            return websocket::accept(head);
+        }
+        Some(_) if head.method != http::Method::POST => {
+            Err(Status::new(Code::Unimplemented, "Method Not Allowed"))
+        }
+        Some(method) if method.kind == Kind::Unary => unary(connection, method, head, body).await,
+        Some(method) => match streamed(connection, method, head, body).await {
+            Ok(payload) => Ok(payload),
+            Err(status) => {
+                let body = json!({"error": error(&status)});
+                return reply::json(http_status(status.code), &body).map(Payload::Whole);
+            }
+        },
+    };
+    match answer {
+        Ok(payload) => reply::typed(StatusCode::OK, "application/json", "").map(|_| payload),
+        Err(status) => {
+            let mut body = error(&status);
+            // Where etcd has had it up to 3.5.
+            body["error"] = body["message"].clone();
+            reply::json(http_status(status.code), &body).map(Payload::Whole)
+        }
+    }
+}
+
+async fn unary(
+    connection: &Connection,
+    method: &Method,
+    head: &request::Parts,
+    body: Pieces,
+) -> Result<Payload, Status> {
+    let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
+    let check = |so_far: &[u8]| check_size(so_far.len(), bytes_max).map(|()| bytes_max);
+    let (json, held) = receive(connection, &head.headers, body, check).await?;
+    let message = Message {
+        bytes: from_json(described.input(), &json)?,
+        held: Some(held),
+    };
+    let frame = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
+    let is_short = frame.len() <= SHORT_BYTES;
+    let convert = move || to_json(&described.output(), &frame, ["", ""]);
+    let json = if is_short {
+        convert()
+    } else {
+        connection.client.away(convert).await
+    };
+    Ok(Payload::Whole(json?))
+}
+
+/// Requests are JSON objects in a row; each answer is a line, and a chunk, of its own.
+async fn streamed(
+    connection: &Connection,
+    method: &Method,
+    head: &request::Parts,
+    body: Pieces,
+) -> Result<Payload, Status> {
+    let answers = lines(
+        connection,
+        method,
+        metadata(&head.headers),
+        body.into_data_stream(),
+    );
+    // The status waits for the first answer, as etcd's does.
+    let mut answers = answers.await?.fuse();
+    let answers = stream::iter(answers.try_next().await?.map(Ok)).chain(answers);
+    Ok(Payload::until_error(answers, error_line))
+}
+
+/// Makes the call for which a connection has become a WebSocket.
+pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<()> {
+    let path = head.uri.path();
+    let route = route(path.strip_prefix("/console").unwrap_or(path))?;
+    let method = connection.context.methods.find_json(route)?;
+    let mut metadata = metadata(&head.headers);
+    metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
+    let call = |messages| {
+        let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
+        reply::until_error(lines.boxed(), error_line).map(|line| connection.count(line))
+    };
+    websocket::serve(head, call).await
+}
+
+/// Makes a call that is a stream, of JSON that comes in any pieces.
+async fn lines<E: Display + Send + 'static>(
+    connection: &Connection,
+    method: &Method,
+    metadata: HeaderMap,
+    pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
+) -> Result<Answers, Status> {
+    let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
+    let (input, output, mut scan) = (described.input(), described.output(), ObjectScan::default());
+    let objects = split(pieces, &connection.client.received, move |so_far| {
+        let len = scan.first_len(so_far);
+        check_size(len.unwrap_or(so_far.len()), bytes_max).map(|()| len)
+    });
+    let objects = objects.try_filter(|json| ready(!json.trim_ascii().is_empty()));
+    let mut requests = objects
+        .map(move |json| from_json(input.clone(), &json?))
+        .boxed()
+        .fuse();
+    // Until then its seat may go to another client.
+    let first = {
+        let _unfinished = connection.unfinished();
+        requests.try_next().await?
+    };
+    let requests = stream::iter(first.map(Ok)).chain(requests).boxed();
+    let answers = connection.open(method.rpc, metadata, requests).await?;
+    let lines = answers.map(move |frames| to_json(&output, &frames?, ["{\"result\":", "}\n"]));
+    let lines = lines.map_ok(|all| {
+        let each = all.split_inclusive(|byte| *byte == b'\n');
+        stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>())
+    });
+    Ok(lines.try_flatten().boxed())
+}
+
+fn error_line(status: &Status) -> String {
+    format!("{}\n", json!({"error": error(status)}))
+}
+
+fn describe(method: &Method) -> Result<MethodDescriptor, Status> {
+    let found = method.descriptor();
+    Ok(found.expect("methods with a path in the gateway have descriptors"))
+}
+
+/// Room for the largest request in base64.
+fn json_bytes_max(connection: &Connection) -> usize {
+    connection.context.receive_bytes_max() / 3 * 4
+}
+
+fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Status> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let text = format!("quorate: the request has more than {bytes_max} bytes of JSON");
+    Err(Status::new(Code::ResourceExhausted, text))
+}
+
+/// The headers as gRPC would have them.
+fn metadata(headers: &HeaderMap) -> HeaderMap {
+    let renamed = headers.iter().filter_map(|(name, value)| {
+        let name = match name.as_str() {
+            name @ ("authorization" | "grpc-timeout" | READ_ONLY) => name,
+            name => name.strip_prefix("grpc-metadata-")?,
+        };
+        Some((HeaderName::try_from(name).ok()?, value.clone()))
+    });
+    renamed.collect()
+}
+
+fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
+    if json.trim_ascii().is_empty() {
+        return Ok(Bytes::new());
+    }
+    // Keys and values are in base64, which has neither sign.
+    if json.iter().filter(|byte| b",{".contains(byte)).count() > VALUES_MAX {
+        let text = format!("quorate: the request has more than {VALUES_MAX} JSON values; use gRPC");
+        return Err(Status::new(Code::ResourceExhausted, text));
+    }
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let mut from = serde_json::Deserializer::from_slice(json);
+    match DynamicMessage::deserialize_with_options(descriptor, &mut from, &options) {
+        Ok(message) => Ok(message.encode_to_vec().into()),
+        Err(error) => Err(Status::new(Code::InvalidArgument, error.to_string())),
+    }
+}
+
+/// Each message of `frames` between two texts.
+fn to_json(
+    descriptor: &MessageDescriptor,
+    frames: &[u8],
+    [before, after]: [&str; 2],
+) -> Result<Bytes, Status> {
+    let failed = |error: &dyn std::error::Error| Status::new(Code::Internal, error.to_string());
+    let (mut json, options) = (
+        Vec::new(),
+        SerializeOptions::new().use_proto_field_name(true),
+    );
+    for message in messages(frames) {
+        let message =
+            DynamicMessage::decode(descriptor.clone(), message).map_err(|e| failed(&e))?;
+        json.extend_from_slice(before.as_bytes());
+        let mut to = serde_json::Serializer::new(&mut json);
+        message
+            .serialize_with_options(&mut to, &options)
+            .map_err(|e| failed(&e))?;
+        json.extend_from_slice(after.as_bytes());
+    }
+    Ok(json.into())
+}
+
+fn error(status: &Status) -> Value {
+    json!({"code": status.code as i32, "message": status.message})
+}
+
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Cancelled => StatusCode::from_u16(499).expect("three digits"),
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+/// Finds where a JSON object ends. Looks at each byte once, however slowly they come.
+#[derive(Default)]
+struct ObjectScan {
+    seen: usize,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+}
+
+impl ObjectScan {
+    fn first_len(&mut self, so_far: &[u8]) -> Option<usize> {
+        for byte in &so_far[self.seen.min(so_far.len())..] {
+            self.seen += 1;
+            match (byte, self.is_in_string) {
+                _ if self.is_escaped => self.is_escaped = false,
+                (b'\\', true) => self.is_escaped = true,
+                (b'"', _) => self.is_in_string = !self.is_in_string,
+                (b'{', false) => self.depth += 1,
+                (b'}', false) if self.depth > 1 => self.depth -= 1,
+                (b'}', false) => return Some(std::mem::take(self).seen),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::grpc::methods::DESCRIPTORS;
+
+    #[test]
+    fn a_flood_of_empty_values_is_refused_before_it_is_converted() {
+        let txn = DESCRIPTORS.get_message_by_name("etcdserverpb.TxnRequest");
+        let json = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(VALUES_MAX));
+        let refusal = from_json(txn.unwrap(), json.as_bytes()).unwrap_err();
+        assert_eq!(refusal.code, Code::ResourceExhausted);
+    }
+
+    #[test]
+    fn an_object_ends_at_its_own_brace_however_it_arrives() {
+        let (json, mut scan) = (br#" {"a":{"b":"}\"}\\"}}{}"#, ObjectScan::default());
+        let found = (0..=json.len()).find_map(|len| scan.first_len(&json[..len]));
+        assert_eq!(found, Some(json.len() - 2));
+        assert_eq!(scan.first_len(b"{}"), Some(2));
+    }
+}

@@ -1,0 +1,156 @@
+//! `/version`, `/status` and `/metrics`: pictures of this member, without asking anybody.
+
+use super::reply;
+use crate::server::context::Context;
+use crate::service::{Member, MemberStatus, Standing};
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use quorate_api::limits::{ETCD_CLUSTER_VERSION, ETCD_STORAGE_VERSION, ETCD_VERSION};
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Version {
+    etcdserver: &'static str,
+    etcdcluster: &'static str,
+    storage: &'static str,
+    quorate: &'static str,
+}
+
+pub fn version(context: &Context) -> Response<Bytes> {
+    let joined = context.service.standing().stored.is_some();
+    let body = Version {
+        etcdserver: ETCD_VERSION,
+        etcdcluster: if joined {
+            ETCD_CLUSTER_VERSION
+        } else {
+            "not_decided"
+        },
+        storage: if joined {
+            ETCD_STORAGE_VERSION
+        } else {
+            "unknown"
+        },
+        quorate: env!("CARGO_PKG_VERSION"),
+    };
+    reply::json(StatusCode::OK, &body)
+}
+
+/// IDs are hexadecimal text, because numbers of JSON cannot hold 64 bits.
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    name: &'a str,
+    version: &'static str,
+    phase: &'static str,
+    role: &'static str,
+    cluster_id: String,
+    cluster_uuid: Option<String>,
+    member_id: String,
+    leader_id: String,
+    incarnation: u64,
+    term: u64,
+    commit_index: u64,
+    applied_index: u64,
+    durable_index: u64,
+    last_index: u64,
+    last_term: u64,
+    config_index: u64,
+    config_settled: bool,
+    revision: i64,
+    compact_revision: i64,
+    keys: u64,
+    db_size_bytes: u64,
+    db_size_in_use_bytes: u64,
+    /// Absent without a limit.
+    quota_bytes: Option<u64>,
+    disk_bytes: u64,
+    disk_free_bytes: u64,
+    /// Why it does not serve as it should, with alarms.
+    errors: Vec<String>,
+    inflight_requests: usize,
+    members: Vec<MemberJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    id: String,
+    name: &'a str,
+    role: &'static str,
+    leader: bool,
+    peer_urls: &'a [String],
+    client_urls: &'a [String],
+    /// Known on the leader only, as are the next two.
+    matched_index: Option<u64>,
+    last_contact_ms: Option<u128>,
+    connected: Option<bool>,
+}
+
+pub fn status(context: &Context) -> Response<Bytes> {
+    status_of(context, &context.service.standing())
+}
+
+pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
+    let (member, stored) = (&standing.member, &standing.stored);
+    let body = StatusJson {
+        name: &context.config.name,
+        version: env!("CARGO_PKG_VERSION"),
+        phase: member.phase.as_str(),
+        role: member.role.as_str(),
+        cluster_id: format!("{:x}", member.cluster_id),
+        cluster_uuid: member
+            .cluster_uuid
+            .map(|uuid| uuid::Uuid::from_bytes(uuid).hyphenated().to_string()),
+        member_id: format!("{:x}", member.member_id),
+        leader_id: format!("{:x}", member.leader),
+        incarnation: member.incarnation,
+        term: member.term,
+        commit_index: member.commit,
+        applied_index: member.applied,
+        durable_index: member.durable,
+        last_index: member.last,
+        last_term: member.last_term,
+        config_index: member.membership_index,
+        config_settled: member.membership_settled,
+        revision: stored.map_or(0, |stored| stored.revision.0),
+        compact_revision: stored.map_or(-1, |stored| stored.compact_revision.0),
+        keys: stored.map_or(0, |stored| stored.keys),
+        db_size_bytes: stored.map_or(0, |stored| stored.size_bytes),
+        db_size_in_use_bytes: stored.map_or(0, |stored| stored.in_use_bytes),
+        quota_bytes: standing.quota_bytes,
+        disk_bytes: standing.disk.total_bytes,
+        disk_free_bytes: standing.disk.free_bytes,
+        errors: standing.errors(),
+        inflight_requests: standing.inflight_requests,
+        members: member
+            .members
+            .iter()
+            .map(|other| member_json(member, other))
+            .collect(),
+    };
+    reply::json(StatusCode::OK, &body)
+}
+
+fn member_json<'a>(own: &MemberStatus, member: &'a Member) -> MemberJson<'a> {
+    let peer = own.peers.iter().find(|peer| peer.id == member.id);
+    MemberJson {
+        id: format!("{:x}", member.id),
+        name: &member.name,
+        role: if member.learner { "learner" } else { "voter" },
+        leader: member.id == own.leader,
+        peer_urls: &member.peer_urls,
+        client_urls: &member.client_urls,
+        matched_index: peer.and_then(|peer| peer.matched),
+        last_contact_ms: peer
+            .and_then(|peer| peer.last_contact)
+            .map(|age| age.as_millis()),
+        connected: peer.map(|peer| peer.connected),
+    }
+}
+
+pub fn metrics(context: &Context) -> Response<Bytes> {
+    context.tls.refresh();
+    reply::typed(
+        StatusCode::OK,
+        "text/plain; version=0.0.4; charset=utf-8",
+        context.service.render_metrics(),
+    )
+}

@@ -1,0 +1,309 @@
+//! Answers of the plain HTTP surface: JSON, text, and errors that say what to do.
+//!
+//! Must not know: routes.
+
+use crate::service::{Code, Status, errors};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use futures_util::task::AtomicWaker;
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use quorate_kv::KeyValue;
+use serde::Serialize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Poll, Wake, Waker};
+
+/// The body of an answer.
+pub enum Payload {
+    Whole(Bytes),
+    /// Each piece is sent as soon as it is there.
+    Endless(BoxStream<'static, Bytes>),
+}
+
+impl Payload {
+    /// Ends with the first error, in the words of `shown`.
+    pub fn until_error(
+        pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+        shown: fn(&Status) -> String,
+    ) -> Self {
+        Self::Endless(until_error(pieces.boxed(), shown).boxed())
+    }
+}
+
+pub fn until_error(
+    pieces: BoxStream<'_, Result<Bytes, Status>>,
+    shown: fn(&Status) -> String,
+) -> impl Stream<Item = Bytes> {
+    stream::unfold(Some(pieces), move |mut rest| async move {
+        Some(match rest.as_mut()?.next().await? {
+            Ok(piece) => (piece, rest),
+            Err(status) => (shown(&status).into(), None),
+        })
+    })
+}
+
+/// Something went wrong; the three texts are what the client gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    pub status: StatusCode,
+    pub code: Code,
+    pub message: String,
+    pub remedy: String,
+    /// The methods that would be allowed, for a wrong one.
+    pub allow: Option<&'static str>,
+}
+
+#[derive(Serialize)]
+struct ProblemJson<'a> {
+    code: &'static str,
+    message: &'a str,
+    remedy: &'a str,
+}
+
+impl Problem {
+    pub fn bad(message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            code: Code::InvalidArgument,
+            message: message.into(),
+            remedy: remedy.into(),
+            allow: None,
+        }
+    }
+
+    pub fn missing(message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            status: StatusCode::NOT_FOUND,
+            code: Code::NotFound,
+            ..Self::bad(message, remedy)
+        }
+    }
+
+    pub fn forbidden(
+        status: StatusCode,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            status,
+            code: Code::PermissionDenied,
+            ..Self::bad(message, remedy)
+        }
+    }
+
+    pub fn into_response(self) -> Response<Bytes> {
+        let body = ProblemJson {
+            code: quorate_member::metrics::CODES[self.code as usize],
+            message: &self.message,
+            remedy: &self.remedy,
+        };
+        let mut response = json(self.status, &body);
+        if let Some(allow) = self.allow {
+            response
+                .headers_mut()
+                .insert(header::ALLOW, HeaderValue::from_static(allow));
+        }
+        response
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        let (http, remedy) = match status.code {
+            _ if status == errors::USER_NAME_EMPTY || status == errors::INVALID_TOKEN => (
+                StatusCode::UNAUTHORIZED,
+                "POST name and password to /v3/auth/authenticate, and send the token as \
+                 Authorization: Bearer TOKEN.",
+            ),
+            _ if status == errors::COMPACTED => (
+                StatusCode::BAD_REQUEST,
+                "That part of the history is gone. Ask for a later revision or moment.",
+            ),
+            Code::PermissionDenied => (
+                StatusCode::FORBIDDEN,
+                "Nothing was changed. Have root grant a role that covers these keys.",
+            ),
+            Code::Unavailable => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "Try again, or ask another member. A write may have happened: read before \
+                 repeating it.",
+            ),
+            Code::DeadlineExceeded => (
+                StatusCode::GATEWAY_TIMEOUT,
+                "Try again with more time. A write may have happened: read before repeating it.",
+            ),
+            Code::ResourceExhausted => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "Nothing was changed. Slow down and try again; if the space is used up, delete \
+                 keys, compact, and run `quorate alarm disarm`.",
+            ),
+            Code::NotFound => (
+                StatusCode::NOT_FOUND,
+                "Check the name. Nothing was changed.",
+            ),
+            Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => (
+                StatusCode::BAD_REQUEST,
+                "Correct the request. Nothing was changed.",
+            ),
+            Code::Unimplemented => (
+                StatusCode::NOT_IMPLEMENTED,
+                "Use another member or a newer version.",
+            ),
+            Code::Ok
+            | Code::Cancelled
+            | Code::Unknown
+            | Code::AlreadyExists
+            | Code::Aborted
+            | Code::Internal
+            | Code::DataLoss
+            | Code::Unauthenticated => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "Look into the log of this member.",
+            ),
+        };
+        Self {
+            status: http,
+            code: status.code,
+            message: status.message.into_owned(),
+            remedy: remedy.to_owned(),
+            allow: None,
+        }
+    }
+}
+
+/// A JSON answer, with a newline at its end for people at a terminal.
+pub fn json(status: StatusCode, body: &impl Serialize) -> Response<Bytes> {
+    let mut text = serde_json::to_vec(body).expect("plain structs of texts and numbers serialise");
+    text.push(b'\n');
+    typed(status, "application/json", text)
+}
+
+pub fn text(status: StatusCode, body: impl Into<Vec<u8>>) -> Response<Bytes> {
+    typed(status, "text/plain; charset=utf-8", body)
+}
+
+pub fn typed(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Vec<u8>>,
+) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::from(body.into()));
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    let no_sniff = HeaderName::from_static("x-content-type-options");
+    headers.insert(no_sniff, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// One pair as JSON. A key or value that is not UTF-8 travels as base64 under another name.
+#[derive(Serialize)]
+pub struct KeyValueJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    version: i64,
+    create_revision: i64,
+    mod_revision: i64,
+    /// Digits in a text: JavaScript would round the number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+}
+
+/// The answers up to their end, or up to a failure from outside.
+pub fn unless(
+    mut answers: BoxStream<'static, Result<Bytes, Status>>,
+    failure: impl Future<Output = Status> + Send + 'static,
+) -> BoxStream<'static, Result<Bytes, Status>> {
+    let mut failure = when_woken(Box::pin(stream::once(failure).map(Err)));
+    let both = stream::poll_fn(move |task| match failure.poll_next_unpin(task) {
+        Poll::Pending => answers.poll_next_unpin(task),
+        failed => failed,
+    });
+    both.boxed()
+}
+
+/// A stream that is polled only when it has asked for it, and not whenever its task is woken. For
+/// those that seldom have anything, and share a task with one that often has.
+pub fn when_woken<S: Stream + Unpin>(mut inner: S) -> impl Stream<Item = S::Item> + Unpin {
+    let bell = Arc::new(Bell::default());
+    let waker = Waker::from(Arc::clone(&bell));
+    stream::poll_fn(move |task| {
+        bell.task.register(task.waker());
+        if bell.is_silent.swap(true, Ordering::AcqRel) {
+            return Poll::Pending;
+        }
+        let polled = inner.poll_next_unpin(&mut std::task::Context::from_waker(&waker));
+        if polled.is_ready() {
+            bell.is_silent.store(false, Ordering::Release);
+        }
+        polled
+    })
+}
+
+#[derive(Default)]
+struct Bell {
+    is_silent: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.is_silent.store(false, Ordering::Release);
+        self.task.wake();
+    }
+}
+
+/// As text if it is, else as base64.
+pub fn textual(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64.encode(bytes))),
+    }
+}
+
+impl From<KeyValue> for KeyValueJson {
+    fn from(pair: KeyValue) -> Self {
+        let (key, key_base64) = textual(&pair.key);
+        let (value, value_base64) = textual(&pair.value);
+        Self {
+            key,
+            key_base64,
+            value,
+            value_base64,
+            version: pair.version,
+            create_revision: pair.create_revision.0,
+            mod_revision: pair.mod_revision.0,
+            lease: (pair.lease.0 != 0).then(|| pair.lease.0.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::cell::{Cell, RefCell};
+
+    #[test]
+    fn a_quiet_stream_is_left_alone_until_it_asks() {
+        let (polls, waker) = (Cell::new(0), RefCell::new(None));
+        let mut quiet = when_woken(stream::poll_fn(|task| {
+            polls.set(polls.get() + 1);
+            waker.replace(Some(task.waker().clone()));
+            Poll::<Option<()>>::Pending
+        }));
+        for expected in [1, 2] {
+            (0..3).for_each(|_| assert_eq!(quiet.next().now_or_never(), None));
+            assert_eq!(polls.get(), expected);
+            waker.take().unwrap().wake();
+        }
+    }
+}

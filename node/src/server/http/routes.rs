@@ -1,0 +1,526 @@
+//! The plain HTTP surface: keys for `curl`, probes, version, status and metrics.
+//!
+//! A thin codec: routes and JSON here, what a request does in `service`. Every mistake is
+//! answered with JSON that says what happened and what to do.
+//! Must not know: gRPC, HTTP versions.
+
+use super::browse_routes::{children, history, revision_at};
+use super::console;
+use super::gateway;
+use super::info;
+use super::openapi;
+use super::probes;
+use super::query::{flag, get, malformed, number, query, unknown_parameter, wrong_method};
+use super::reply::{self, KeyValueJson, Payload, Problem, textual};
+use super::sse;
+use crate::server::conn::connection::{Connection, Surface, collect};
+use crate::server::conn::receive::{Pieces, Unreceived};
+use crate::server::percent;
+use crate::service::{Call, Code, Probe, Status, Terms, errors};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use quorate_kv::{
+    Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
+    Revision, Txn, TxnOp, TxnOpResult,
+};
+use serde::{Deserialize, Serialize};
+
+/// Keys in one list, unless `limit` asks for fewer or more.
+const LIST_DEFAULT: i64 = 1_000;
+
+/// The most that `limit` may ask for; `after` gets the rest.
+const LIST_MAX: i64 = 10_000;
+
+const KEY_REMEDY: &str = "Send GET, PUT or DELETE to /key/NAME, percent-encoding bytes that a \
+    path cannot hold, or GET /key?prefix=TEXT&limit=N for a list.";
+const PUT_REMEDY: &str = "Send a JSON object with one field: {\"value\": \"text\"}, or \
+    {\"value_base64\": \"…\"} for bytes that are not UTF-8.";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BodyError {
+    TooLarge { bytes_max: usize },
+    Unreceived(Unreceived),
+}
+
+impl From<Unreceived> for BodyError {
+    fn from(unreceived: Unreceived) -> Self {
+        Self::Unreceived(unreceived)
+    }
+}
+
+pub async fn answer(
+    connection: &Connection,
+    head: &request::Parts,
+    body: Pieces,
+) -> Response<Payload> {
+    let context = &*connection.context;
+    let hosts = &context.config.hosts;
+    let (route, answer) = match admit(connection, head) {
+        Ok(()) if connection.surface == Surface::Grpc => {
+            let remedy = "Ask at an address in --listen-client-http-urls of this member.";
+            (
+                "refused",
+                Err(Problem::missing("this port serves gRPC only", remedy)),
+            )
+        }
+        Ok(()) if head.method == Method::OPTIONS && hosts.listed_origin(head).is_some() => {
+            ("preflight", Ok(Response::new(Payload::Whole(Bytes::new()))))
+        }
+        Ok(()) => routed(connection, head, body).await,
+        Err(problem) => ("refused", Err(problem)),
+    };
+    let mut response = answer.unwrap_or_else(|problem| problem.into_response().map(Payload::Whole));
+    hosts.share(head, response.headers_mut());
+    let status = response.status();
+    context
+        .metrics
+        .server
+        .http_requests
+        .with_label_values(&[route, status.as_str()])
+        .inc();
+    response
+}
+
+fn admit(connection: &Connection, head: &request::Parts) -> Result<(), Problem> {
+    let hosts = &connection.context.config.hosts;
+    if !console::is_link(head) {
+        hosts.admit_origin(head)?;
+    }
+    hosts.admit_name(head, connection.is_secure)
+}
+
+/// The answer, and the label of the route that gave it.
+async fn routed(
+    connection: &Connection,
+    head: &request::Parts,
+    body: Pieces,
+) -> (&'static str, Result<Response<Payload>, Problem>) {
+    let context = &*connection.context;
+    let path = head.uri.path();
+    if console::owns(path) {
+        return ("/console", console::answer(connection, head, body).await);
+    }
+    if let Some(route) = gateway::route(path).filter(|_| context.config.gateway) {
+        return (
+            "/v3",
+            Ok(gateway::answer(connection, head, route, body).await),
+        );
+    }
+    let client = connection.client_of(&head.headers).await;
+    if path == "/watch" || path.starts_with("/watch/") {
+        return ("/watch", sse::watch(&client, head).await);
+    }
+    let call = client.call(Terms::default());
+    let (route, answer) = match path {
+        "/health" => ("/health", probes::health(context, head).await),
+        "/version" => ("/version", get(head, || Ok(info::version(context)))),
+        "/status" => ("/status", get(head, || Ok(info::status(context)))),
+        "/metrics" => ("/metrics", get(head, || Ok(info::metrics(context)))),
+        "/openapi.json" => {
+            let document = openapi::document(&context.methods, context.config.gateway);
+            (
+                "/openapi.json",
+                get(head, || Ok(reply::json(StatusCode::OK, &document))),
+            )
+        }
+        "/children" => ("/children", children(call, head).await),
+        "/key" | "/key/" => ("/key", list(call, head).await),
+        _ if path == "/livez" || path.starts_with("/livez/") => {
+            ("/livez", probes::probe(context, head, Probe::Live).await)
+        }
+        _ if path == "/readyz" || path.starts_with("/readyz/") => {
+            ("/readyz", probes::probe(context, head, Probe::Ready).await)
+        }
+        _ if path.starts_with("/key/") => (
+            "/key/{key}",
+            key(connection, call, head, &path["/key/".len()..], body).await,
+        ),
+        _ if path.starts_with("/history/") => (
+            "/history/{key}",
+            history(call, head, &path["/history/".len()..]).await,
+        ),
+        _ => ("other", Err(unknown_path(path))),
+    };
+    (route, answer.map(|answer| answer.map(Payload::Whole)))
+}
+
+fn unknown_path(path: &str) -> Problem {
+    if gateway::route(path).is_some() {
+        return Problem::missing(
+            "the JSON gateway is switched off",
+            "Start this member without --enable-grpc-gateway=false, or use gRPC.",
+        );
+    }
+    Problem::missing(
+        format!("there is nothing at {path}"),
+        "Known paths: /console/, /key/NAME, /key?prefix=TEXT, /children?prefix=TEXT, \
+         /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
+         /status, /health, /livez, /readyz, /version, /metrics, /openapi.json, /v3/…; \
+         gRPC is served at --listen-client-urls.",
+    )
+}
+
+#[derive(Serialize)]
+struct Found {
+    #[serde(flatten)]
+    pair: KeyValueJson,
+    revision: i64,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    kvs: Vec<KeyValueJson>,
+    count: i64,
+    more: bool,
+    revision: i64,
+}
+
+#[derive(Serialize)]
+struct Changed {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+    revision: i64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PutBody {
+    value: Option<String>,
+    value_base64: Option<String>,
+}
+
+/// `/key/{key}`
+async fn key(
+    connection: &Connection,
+    call: Call<'_>,
+    head: &request::Parts,
+    encoded: &str,
+    body: Pieces,
+) -> Result<Response<Bytes>, Problem> {
+    let key = percent::decode(encoded).map_err(|bad| malformed("path", head, bad))?;
+    let key = Bytes::from(key);
+    match head.method {
+        Method::GET => get_key(call, head, key).await,
+        Method::DELETE if !query(head)?.is_empty() => Err(Problem::bad(
+            format!("{} takes no parameters", head.method),
+            "Nothing was changed. Leave them out; a question mark in a key is written %3F.",
+        )),
+        Method::PUT => put_key(connection, call, head, key, body).await,
+        Method::DELETE => delete_key(call, head, key).await,
+        _ => Err(wrong_method(head, "GET, PUT, DELETE")),
+    }
+}
+
+async fn get_key(
+    call: Call<'_>,
+    head: &request::Parts,
+    key: Bytes,
+) -> Result<Response<Bytes>, Problem> {
+    let mut request = RangeRequest::new(Interval::Key(key.clone()));
+    for (name, value) in query(head)? {
+        match name.as_str() {
+            "serializable" => request.serializable = flag(&name, &value)?,
+            "revision" => request.revision = Revision(number(&name, &value, 0, i64::MAX)?),
+            "at" => request.revision = revision_at(call, &value).await?,
+            _ => return Err(unknown_parameter(&name, "serializable, revision, at")),
+        }
+    }
+    let revision = request.revision.0;
+    let found = call.range(request, |result, _| {
+        let pair = result.kvs.into_iter().next()?;
+        Some((
+            pair.mod_revision,
+            Found {
+                pair: pair.into(),
+                revision: result.revision.0,
+            },
+        ))
+    });
+    match found.await? {
+        Some((tag, found)) => Ok(tagged(reply::json(StatusCode::OK, &found), tag)),
+        None if revision > 0 => Err(Problem::missing(
+            format!(
+                "key {:?} did not exist at revision {revision}",
+                String::from_utf8_lossy(&key)
+            ),
+            "GET /history/NAME shows when it was created and deleted.",
+        )),
+        None => Err(Problem::missing(
+            format!("key {:?} does not exist", String::from_utf8_lossy(&key)),
+            format!("Create it with PUT on the same path. {PUT_REMEDY}"),
+        )),
+    }
+}
+
+async fn put_key(
+    connection: &Connection,
+    call: Call<'_>,
+    head: &request::Parts,
+    key: Bytes,
+    body: Pieces,
+) -> Result<Response<Bytes>, Problem> {
+    let body = collect(connection, &head.headers, body).await;
+    let (body, _held) = body.map_err(|error| match error {
+        BodyError::TooLarge { bytes_max } => Problem {
+            status: StatusCode::PAYLOAD_TOO_LARGE,
+            ..Problem::bad(
+                format!("the body is larger than the {bytes_max} bytes that are accepted"),
+                "Store a smaller value, or raise --max-request-bytes on every member.",
+            )
+        },
+        BodyError::Unreceived(Unreceived::Broken(_)) => {
+            Problem::bad("the body broke off", "Send the request again.")
+        }
+        BodyError::Unreceived(unreceived) => Status::from(unreceived).into(),
+    })?;
+    let value = put_value(&body)?;
+    let (mut ttl, condition) = (None, condition(head, &key)?);
+    for (name, value) in query(head)? {
+        match name.as_str() {
+            "ttl" => ttl = Some(number(&name, &value, 1, i64::from(u32::MAX))?),
+            _ => return Err(unknown_parameter(&name, "ttl")),
+        }
+    }
+    let lease = match ttl {
+        Some(ttl) => call.grant(LeaseId(0), ttl).await?.1,
+        None => LeaseId(0),
+    };
+    let put = Put {
+        key: key.clone(),
+        value,
+        lease,
+        ..Put::default()
+    };
+    let written = write(call, &key, condition, TxnOp::Put(put)).await;
+    if ttl.is_some()
+        && written
+            .as_ref()
+            .is_err_and(|it| it.status.is_client_error())
+    {
+        // Should this fail, it expires.
+        let _ = call.revoke(lease).await;
+    }
+    written
+}
+
+/// What `If-Match` or `If-None-Match` demand. The ETag of a key is its `mod_revision`.
+fn condition(head: &request::Parts, key: &Bytes) -> Result<Option<Compare>, Problem> {
+    let given = |name| head.headers.get(name).map(HeaderValue::as_bytes);
+    let (result, revision) = match (given(header::IF_MATCH), given(header::IF_NONE_MATCH)) {
+        (None, None) => return Ok(None),
+        (None, Some(b"*")) => (CompareResult::Equal, 0),
+        (Some(b"*"), None) => (CompareResult::Greater, 0),
+        (Some([b'"', tag @ .., b'"'] | tag), None) => {
+            (CompareResult::Equal, number("If-Match", tag, 1, i64::MAX)?)
+        }
+        _ => {
+            return Err(Problem::bad(
+                "this condition is not supported",
+                "Send either If-Match with the ETag of the key, or If-None-Match: * to create it.",
+            ));
+        }
+    };
+    let (interval, target) = (
+        Interval::Key(key.clone()),
+        CompareTarget::Mod(Revision(revision)),
+    );
+    Ok(Some(Compare {
+        interval,
+        target,
+        result,
+    }))
+}
+
+fn tagged(mut response: Response<Bytes>, revision: Revision) -> Response<Bytes> {
+    let tag = HeaderValue::try_from(format!("\"{revision}\"")).expect("digits and quotes");
+    response.headers_mut().insert(header::ETAG, tag);
+    response
+}
+
+async fn write(
+    call: Call<'_>,
+    key: &[u8],
+    condition: Option<Compare>,
+    op: TxnOp,
+) -> Result<Response<Bytes>, Problem> {
+    let lease = match &op {
+        TxnOp::Put(put) if put.lease != LeaseId(0) => Some(put.lease.0.to_string()),
+        _ => None,
+    };
+    let txn = Txn {
+        compare: Vec::from_iter(condition),
+        success: vec![op],
+        failure: Vec::new(),
+    };
+    let (revision, result) = call.txn(txn).await.map_err(|status| {
+        let too_large = status == errors::REQUEST_TOO_LARGE;
+        let problem = Problem::from(status);
+        if too_large {
+            Problem {
+                status: StatusCode::PAYLOAD_TOO_LARGE,
+                remedy: "Store a smaller value, or raise --max-request-bytes on every member."
+                    .to_owned(),
+                ..problem
+            }
+        } else {
+            problem
+        }
+    })?;
+    let deleted = match result.responses.first() {
+        Some(TxnOpResult::DeleteRange { result, .. }) => Some(result.deleted),
+        Some(_) => None,
+        None => {
+            return Err(Problem {
+                status: StatusCode::PRECONDITION_FAILED,
+                code: Code::FailedPrecondition,
+                ..Problem::bad(
+                    "the key is not as the condition expects",
+                    "Nothing was changed. GET the key for its present value and ETag.",
+                )
+            });
+        }
+    };
+    let (key, key_base64) = textual(key);
+    let response = reply::json(
+        StatusCode::OK,
+        &Changed {
+            key,
+            key_base64,
+            deleted,
+            lease,
+            revision: revision.0,
+        },
+    );
+    Ok(if deleted.is_some() {
+        response
+    } else {
+        tagged(response, revision)
+    })
+}
+
+fn put_value(body: &[u8]) -> Result<Bytes, Problem> {
+    if body.is_empty() {
+        return Err(Problem::bad("the body is empty", PUT_REMEDY));
+    }
+    let parsed: PutBody = serde_json::from_slice(body)
+        .map_err(|error| Problem::bad(format!("the body cannot be used: {error}"), PUT_REMEDY))?;
+    match (parsed.value, parsed.value_base64) {
+        (Some(text), None) => Ok(Bytes::from(text)),
+        (None, Some(text)) => BASE64
+            .decode(text.as_bytes())
+            .map(Bytes::from)
+            .map_err(|error| {
+                Problem::bad(
+                    format!("value_base64 is not base64: {error}"),
+                    "Encode the value with the standard alphabet and padding, as `base64` does.",
+                )
+            }),
+        (Some(_), Some(_)) => Err(Problem::bad(
+            "both value and value_base64 are given",
+            PUT_REMEDY,
+        )),
+        (None, None) => Err(Problem::bad(
+            "neither value nor value_base64 is given",
+            PUT_REMEDY,
+        )),
+    }
+}
+
+async fn delete_key(
+    call: Call<'_>,
+    head: &request::Parts,
+    key: Bytes,
+) -> Result<Response<Bytes>, Problem> {
+    let delete = DeleteRange {
+        interval: Interval::Key(key.clone()),
+        prev_kv: false,
+    };
+    write(
+        call,
+        &key,
+        condition(head, &key)?,
+        TxnOp::DeleteRange(delete),
+    )
+    .await
+}
+
+/// `/key?prefix=…&limit=…&after=…`
+async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
+    if head.method != Method::GET {
+        let mut problem = wrong_method(head, "GET");
+        problem.remedy = format!("A key is missing in the path. {KEY_REMEDY}");
+        return Err(problem);
+    }
+    let (mut prefix, mut after, mut limit) = (None, None, LIST_DEFAULT);
+    let (mut serializable, mut keys_only, mut revision) = (false, false, Revision(0));
+    for (name, value) in query(head)? {
+        match name.as_str() {
+            "prefix" => prefix = Some(value),
+            "after" => after = Some(value),
+            "limit" => limit = number(&name, &value, 1, LIST_MAX)?,
+            "serializable" => serializable = flag(&name, &value)?,
+            "keys_only" => keys_only = flag(&name, &value)?,
+            "revision" => revision = Revision(number(&name, &value, 0, i64::MAX)?),
+            "at" => revision = revision_at(call, &value).await?,
+            _ => {
+                let known = "prefix, after, limit, serializable, keys_only, revision, at";
+                return Err(unknown_parameter(&name, known));
+            }
+        }
+    }
+    let Some(prefix) = prefix else {
+        return Err(Problem::bad(
+            "the parameter prefix is missing",
+            "Send GET /key?prefix=TEXT; an empty prefix lists every key.",
+        ));
+    };
+    let interval = page(Bytes::from(prefix), after)?;
+    let request = RangeRequest {
+        limit,
+        serializable,
+        keys_only,
+        revision,
+        ..RangeRequest::new(interval)
+    };
+    let listed = call.range(request, |result, _| {
+        let listed = Listed {
+            kvs: result.kvs.into_iter().map(KeyValueJson::from).collect(),
+            count: result.count,
+            more: result.more,
+            revision: result.revision.0,
+        };
+        reply::json(StatusCode::OK, &listed)
+    });
+    Ok(listed.await?)
+}
+
+fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
+    let Some(mut start) = after else {
+        return Ok(Interval::prefix(prefix));
+    };
+    if !start.starts_with(&prefix) {
+        return Err(Problem::bad(
+            format!(
+                "after {:?} does not begin with prefix {:?}",
+                String::from_utf8_lossy(&start),
+                String::from_utf8_lossy(&prefix)
+            ),
+            "Pass the last key of the previous list as after, with the same prefix.",
+        ));
+    }
+    // The smallest key behind it.
+    start.push(0);
+    let start = Bytes::from(start);
+    Ok(match Interval::prefix(prefix) {
+        Interval::Between { end, .. } => Interval::Between { start, end },
+        Interval::Key(_) | Interval::From(_) => Interval::From(start),
+    })
+}

@@ -1,0 +1,108 @@
+//! A watch over plain HTTP, as server-sent events: `/watch/NAME` and `/watch?prefix=TEXT`.
+//!
+//! One message holds one revision and has it as its ID, so a client that reconnects with
+//! `Last-Event-ID` misses nothing and sees nothing twice.
+
+use super::query::{flag, get, malformed, number, query, unknown_parameter};
+use super::reply::{self, KeyValueJson, Payload, Problem, unless};
+use crate::server::percent;
+use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse};
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use http::{HeaderValue, Response, StatusCode, header, request};
+use quorate_kv::{Interval, Revision};
+use serde_json::json;
+use std::future::ready;
+
+pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
+    let watch = get(head, || read(head))?;
+    let start = watch.start;
+    // A member that is cut off says so, and its client can go to another.
+    let call = client.call(Terms {
+        needs_leader: true,
+        ..Terms::default()
+    });
+    let leader_lost = call.open_stream()?;
+    let watches = call.watch_one(watch).await?;
+    let responses = stream::try_unfold(watches, |watches| async {
+        let batch = watches.next().await?.into_iter().map(Ok);
+        Ok::<_, Status>(Some((stream::iter(batch), watches)))
+    });
+    let messages = responses
+        .try_flatten()
+        .and_then(move |response| ready(show(&response, start).map(Bytes::from)));
+    let payload = Payload::until_error(unless(messages.boxed(), leader_lost), |status| {
+        let code = quorate_member::metrics::CODES[status.code as usize];
+        format!(
+            "event: error\ndata: {}\n\n",
+            json!({"code": code, "message": status.message})
+        )
+    });
+    let mut response = reply::typed(StatusCode::OK, "text/event-stream", "").map(|_| payload);
+    response
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+fn read(head: &request::Parts) -> Result<Watch, Problem> {
+    let key = head.uri.path().strip_prefix("/watch/").unwrap_or_default();
+    let key = percent::decode(key).map_err(|bad| malformed("path", head, bad))?;
+    let mut intervals = usize::from(!key.is_empty());
+    let mut watch = Watch {
+        progress_notify: true,
+        ..Watch::new(Interval::Key(key.into()))
+    };
+    for (name, value) in query(head)? {
+        match name.as_str() {
+            "prefix" => {
+                (watch.interval, intervals) = (Interval::prefix(value.into()), intervals + 1)
+            }
+            "revision" => watch.start = Revision(number(&name, &value, 0, i64::MAX)?),
+            "prev_kv" => watch.prev_kv = flag(&name, &value)?,
+            _ => return Err(unknown_parameter(&name, "prefix, revision, prev_kv")),
+        }
+    }
+    if let Some(last) = head.headers.get("last-event-id") {
+        watch.start = Revision(number("Last-Event-ID", last.as_bytes(), 0, i64::MAX - 1)? + 1);
+    }
+    if intervals != 1 {
+        return Err(Problem::bad(
+            "a watch is of one key or of one prefix",
+            "Send GET /watch/NAME or GET /watch?prefix=TEXT; an empty prefix watches every key.",
+        ));
+    }
+    Ok(watch)
+}
+
+fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {
+    let events = match &response.news {
+        News::Events { events, .. } => events,
+        News::Created if start.0 > 0 => return Ok(format!("id: {}\n\n", start.0 - 1)),
+        News::Created | News::Progress => return Ok(format!("id: {}\n\n", response.revision)),
+        News::Rejected(reason) => return Err(Status::new(Code::Aborted, reason.clone())),
+        News::Canceled => return Err(Status::new(Code::Cancelled, "the watch was canceled")),
+        News::Compacted(first) => {
+            let text = format!(
+                "the history begins at revision {first}: list the keys again, and watch from there"
+            );
+            return Err(Status::new(Code::OutOfRange, text));
+        }
+    };
+    let revisions = events.chunk_by(|a, b| a.event.kv.mod_revision == b.event.kv.mod_revision);
+    let messages = revisions.map(|events| {
+        let revision = events[0].event.kv.mod_revision.0;
+        let events = events.iter().map(|shared| {
+            let event = shared.event.clone();
+            let kind = if event.is_deletion() { "delete" } else { "put" };
+            let mut shown = json!({"type": kind, "kv": KeyValueJson::from(event.kv)});
+            if let Some(before) = event.prev_kv {
+                shown["prev_kv"] = json!(KeyValueJson::from(before));
+            }
+            shown
+        });
+        let data = json!({"revision": revision, "events": events.collect::<Vec<_>>()});
+        format!("id: {revision}\ndata: {data}\n\n")
+    });
+    Ok(messages.collect())
+}

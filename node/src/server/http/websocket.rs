@@ -1,0 +1,87 @@
+//! The gateway's streams over a WebSocket, for browsers, which cannot send while they receive:
+//! one JSON message to a frame.
+//!
+//! Must not know: any call in particular.
+
+use super::reply::Payload;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{SinkExt, Stream, StreamExt, TryStreamExt, stream};
+use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use sha1::{Digest, Sha1};
+use std::future::ready;
+use std::pin::pin;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_util::sync::CancellationToken;
+
+/// RFC 6455, 1.3.
+const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
+/// Of a request. A frame is buffered before it is counted, and streams take only small ones.
+const FRAME_BYTES_MAX: usize = 64 << 10;
+
+pub type Messages = BoxStream<'static, Result<Bytes, Error>>;
+
+pub fn is_asked_for(head: &request::Parts) -> bool {
+    let wanted = head.headers.get(header::UPGRADE);
+    head.method == Method::GET
+        && wanted.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        && head.headers.contains_key(header::SEC_WEBSOCKET_KEY)
+        && head.extensions.get::<OnUpgrade>().is_some()
+}
+
+/// The connection goes on in [`serve`] when this answer has left.
+pub fn accept(head: &request::Parts) -> Response<Payload> {
+    let key = Sha1::new().chain_update(&head.headers[header::SEC_WEBSOCKET_KEY]);
+    let mut answer = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(header::CONNECTION, "upgrade")
+        .header(header::UPGRADE, "websocket")
+        .header(
+            header::SEC_WEBSOCKET_ACCEPT,
+            BASE64.encode(key.chain_update(KEY_SUFFIX).finalize()),
+        );
+    if token(head).is_some() {
+        answer = answer.header(header::SEC_WEBSOCKET_PROTOCOL, "Bearer");
+    }
+    let answer = answer.body(Payload::Whole(Bytes::new()));
+    answer.expect("literals and base64 are good headers")
+}
+
+/// A browser can set no other header.
+pub fn token(head: &request::Parts) -> Option<HeaderValue> {
+    let protocols = head.headers.get(header::SEC_WEBSOCKET_PROTOCOL)?.as_bytes();
+    HeaderValue::from_bytes(protocols.strip_prefix(b"Bearer,")?.trim_ascii()).ok()
+}
+
+/// Hands the client's messages to `call`, and sends each line that it answers. Ends with either.
+pub async fn serve<L>(head: &request::Parts, call: impl FnOnce(Messages) -> L) -> Option<()>
+where
+    L: Stream<Item = Bytes>,
+{
+    let io = TokioIo::new(head.extensions.get::<OnUpgrade>()?.clone().await.ok()?);
+    let limits = WebSocketConfig::default()
+        .read_buffer_size(4 << 10)
+        .max_message_size(Some(FRAME_BYTES_MAX))
+        .max_frame_size(Some(FRAME_BYTES_MAX));
+    let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
+    let ((mut sink, frames), left) = (socket.split(), CancellationToken::new());
+    // Unlike a request body, a WebSocket does not end by halves.
+    let ending = stream::iter([left.clone()]).filter_map(|left| {
+        left.cancel();
+        ready(None)
+    });
+    let frames = frames.try_filter(|it| ready(it.is_text() || it.is_binary()));
+    let lines = call(frames.map_ok(Message::into_data).chain(ending).boxed());
+    let mut lines = pin!(lines.take_until(left.cancelled()));
+    while let Some(line) = lines.next().await {
+        let text = String::from_utf8_lossy(line.trim_ascii());
+        sink.send(Message::text(&*text)).await.ok()?;
+    }
+    sink.close().await.ok()
+}
