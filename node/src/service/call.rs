@@ -4,7 +4,7 @@ use super::budget::Share;
 use super::errors::{self, Status};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
-use super::watchers::hub::Hub;
+use super::watch::hub::Hub;
 use crate::config::{Comparing, NodeConfig, Tokens};
 use crate::jwt::Jwt;
 use crate::settings::Settings;

@@ -5,8 +5,8 @@
 
 use super::call::Call;
 use super::errors::{Code, Status};
-use super::watch::WatchStream;
-use super::watchers::types::{News, Watch};
+use super::watch::stream::WatchStream;
+use super::watch::types::{News, Watch};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_kv::{

@@ -43,18 +43,18 @@ impl Call<'_> {
         make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let _room = self.enter(Asked::Range(&request)).await?;
-        let mut watch =
+        let mut stopwatch =
             Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
-        let answer = range(self.client, &mut watch, request, make).await;
-        watch.stop(Timed::Range, &answer);
+        let answer = range(self.client, &mut stopwatch, request, make).await;
+        stopwatch.stop(Timed::Range, &answer);
         answer
     }
 
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
         let _room = self.enter(Asked::Put(&put)).await?;
-        let mut watch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
-        let answer = write_put(self.client, &mut watch, put).await;
-        watch.stop(Timed::Put, &answer);
+        let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
+        let answer = write_put(self.client, &mut stopwatch, put).await;
+        stopwatch.stop(Timed::Put, &answer);
         answer
     }
 
@@ -63,10 +63,10 @@ impl Call<'_> {
         delete: DeleteRange,
     ) -> Result<(Revision, DeleteRangeResult), Status> {
         let _room = self.enter(Asked::DeleteRange(&delete)).await?;
-        let mut watch =
+        let mut stopwatch =
             Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
-        let answer = write_delete(self.client, &mut watch, delete).await;
-        watch.stop(Timed::DeleteRange, &answer);
+        let answer = write_delete(self.client, &mut stopwatch, delete).await;
+        stopwatch.stop(Timed::DeleteRange, &answer);
         answer
     }
 
@@ -74,17 +74,20 @@ impl Call<'_> {
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
         let _room = self.enter(Asked::Txn(&txn)).await?;
         let service = &self.client.service;
-        let mut watch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
+        let mut stopwatch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
         let (kind, answer) = if txn.is_read_only() {
             (
                 Timed::ReadonlyTxn,
-                read_txn(self.client, &mut watch, txn).await,
+                read_txn(self.client, &mut stopwatch, txn).await,
             )
         } else {
-            (Timed::Txn, write_txn(self.client, &mut watch, txn).await)
+            (
+                Timed::Txn,
+                write_txn(self.client, &mut stopwatch, txn).await,
+            )
         };
-        watch.stop(kind, &answer);
+        stopwatch.stop(kind, &answer);
         answer
     }
 
@@ -94,9 +97,9 @@ impl Call<'_> {
         let _room = self.enter(Asked::Compact).await?;
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
-        let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
+        let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
         let answer = propose(self.client, Op::Compact(compact)).await;
-        watch.stop(Timed::Compaction, &answer);
+        stopwatch.stop(Timed::Compaction, &answer);
         answer?;
         let mut reader = service.reader()?;
         while physical && !reader.is_compacted_physically(revision) {
@@ -111,7 +114,7 @@ impl Call<'_> {
 
 async fn range<T: Send + 'static>(
     client: &Client,
-    watch: &mut Stopwatch<'_>,
+    stopwatch: &mut Stopwatch<'_>,
     request: RangeRequest,
     make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
@@ -123,19 +126,19 @@ async fn range<T: Send + 'static>(
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() {
-        watch.enter(Phase::Read);
+        stopwatch.enter(Phase::Read);
         return Ok(make(reader.range(&request)?, &member));
     }
-    watch.enter(Phase::Room);
+    stopwatch.enter(Phase::Room);
     let room = room(client, &reader, &request).await?;
-    watch.enter(Phase::Read);
+    stopwatch.enter(Phase::Read);
     let work = move || Ok(make(reader.range(&request)?, &member));
     answer(client, room, work).await
 }
 
 async fn write_put(
     client: &Client,
-    watch: &mut Stopwatch<'_>,
+    stopwatch: &mut Stopwatch<'_>,
     put: Put,
 ) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
@@ -143,12 +146,12 @@ async fn write_put(
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     let _room = if put.prev_kv {
-        watch.enter(Phase::Room);
+        stopwatch.enter(Phase::Room);
         room_for_write(client, &put).await?
     } else {
         None
     };
-    watch.enter(Phase::Quorum);
+    stopwatch.enter(Phase::Quorum);
     match propose(client, Op::Put(put)).await? {
         (revision, Response::Put(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -157,19 +160,19 @@ async fn write_put(
 
 async fn write_delete(
     client: &Client,
-    watch: &mut Stopwatch<'_>,
+    stopwatch: &mut Stopwatch<'_>,
     delete: DeleteRange,
 ) -> Result<(Revision, DeleteRangeResult), Status> {
     let service = &client.service;
     service.metrics.server.delete_ops.inc();
     validate::delete_range(&delete)?;
     let _room = if delete.prev_kv {
-        watch.enter(Phase::Room);
+        stopwatch.enter(Phase::Room);
         room_for_write(client, &delete).await?
     } else {
         None
     };
-    watch.enter(Phase::Quorum);
+    stopwatch.enter(Phase::Quorum);
     match propose(client, Op::DeleteRange(delete)).await? {
         (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -178,7 +181,7 @@ async fn write_delete(
 
 async fn write_txn(
     client: &Client,
-    watch: &mut Stopwatch<'_>,
+    stopwatch: &mut Stopwatch<'_>,
     txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
@@ -187,9 +190,9 @@ async fn write_txn(
     if let Some(reader) = service.handle.reader() {
         reader.check_scans(&txn)?;
     }
-    watch.enter(Phase::Room);
+    stopwatch.enter(Phase::Room);
     let _room = room_for_write(client, &txn).await?;
-    watch.enter(Phase::Quorum);
+    stopwatch.enter(Phase::Quorum);
     match propose(client, Op::Txn(txn)).await? {
         (revision, Response::Txn(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
@@ -198,19 +201,19 @@ async fn write_txn(
 
 async fn read_txn(
     client: &Client,
-    watch: &mut Stopwatch<'_>,
+    stopwatch: &mut Stopwatch<'_>,
     txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
-    watch.enter(Phase::Quorum);
+    stopwatch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
-    watch.enter(Phase::Room);
+    stopwatch.enter(Phase::Room);
     let reader = client.reader(Asked::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     let mut room = room(client, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
-    watch.enter(Phase::Read);
+    stopwatch.enter(Phase::Read);
     answer(client, room, move || Ok(reader.txn(&txn)?)).await
 }
 

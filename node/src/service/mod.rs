@@ -16,7 +16,6 @@ pub(crate) mod budget;
 mod call;
 mod cluster;
 mod declared_auth;
-mod dispatcher;
 mod election;
 pub mod errors;
 mod health;
@@ -32,7 +31,6 @@ mod range_stream;
 mod snapshot;
 mod timers;
 mod watch;
-mod watchers;
 
 pub use admin::Changed;
 pub use auth::Password;
@@ -46,8 +44,8 @@ pub use maintenance::{Shortage, Standing};
 pub use overload::INFLIGHT_REQUESTS_MAX;
 pub use range_stream::Pages;
 pub use timers::SlowRequest;
-pub use watch::WatchStream;
-pub use watchers::types::{News, SharedEvent, Watch, WatchResponse};
+pub use watch::stream::WatchStream;
+pub use watch::types::{News, SharedEvent, Watch, WatchResponse};
 
 pub use quorate_member::{
     AdminError, Bootstrap, Join, Member, MemberStatus, MembershipView, Phase, Recover,

@@ -3,13 +3,13 @@
 //! past, or whose client is slow, reads the history at its own pace (this file). `hub` knows who is
 //! where.
 
-use super::call::{Call, Client, Service};
 use super::dispatcher::Dispatcher;
-use super::errors::{self, Status};
-use super::permissions::Asked;
-use super::watchers::hub::{Hub, Next, REPLAY_REVISIONS_MAX, Stream};
-use super::watchers::outbox::Replay;
-use super::watchers::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use super::hub::{Hub, Next, REPLAY_REVISIONS_MAX, Stream};
+use super::outbox::Replay;
+use super::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use crate::service::call::{Call, Client, Service};
+use crate::service::errors::{self, Status};
+use crate::service::permissions::Asked;
 use quorate_base::env::threads::spawn;
 use quorate_kv::{self as kv, Interval, Reader, Revision, Write};
 use std::future::poll_fn;
@@ -61,7 +61,7 @@ impl Call<'_> {
 }
 
 impl Service {
-    pub(super) fn with_hub<T>(&self, change: impl FnOnce(&mut Hub) -> T) -> T {
+    pub(in crate::service) fn with_hub<T>(&self, change: impl FnOnce(&mut Hub) -> T) -> T {
         let mut hub = self.hub.lock();
         let (result, wakers) = (change(&mut hub), hub.take_wakers());
         drop(hub);

@@ -5,10 +5,10 @@
 //! watchers is told at the pace at which clients can listen: what happens meanwhile shares the next
 //! response.
 
-use super::call::Service;
-use super::errors::{self, Status};
-use super::watchers::hub::Match;
-use super::watchers::types::SharedEvent;
+use super::hub::Match;
+use super::types::SharedEvent;
+use crate::service::call::Service;
+use crate::service::errors::{self, Status};
 use bytes::Bytes;
 use quorate_base::env::threads::{sleep, wait_for};
 use quorate_kv::{self as kv, Cursor, Event, Interval, Reader, Revision, Write};

@@ -117,7 +117,7 @@ fn bytes_beside(response: &WatchResponse, neighbour: Option<&Item>) -> usize {
 mod tests {
     use super::*;
     use crate::service::budget::{Budget, Share};
-    use crate::service::watchers::types::{News, SharedEvent};
+    use crate::service::watch::types::{News, SharedEvent};
     use quorate_base::env::real::SystemClock;
     use quorate_kv::{Event, KeyValue};
     use std::sync::Arc;
