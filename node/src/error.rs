@@ -4,7 +4,7 @@
 
 use crate::server::ServeError;
 use crate::settings::SettingsError;
-use quorate_member::LifeError;
+use quorate_member::LifecycleError;
 use quorate_member::tls::TlsError;
 use std::io;
 use std::net::SocketAddr;
@@ -12,9 +12,9 @@ use std::net::SocketAddr;
 /// Why a node did not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The replica: data directory, log, state machine, membership.
+    /// The member: data directory, log, state machine, membership.
     #[error(transparent)]
-    Replica(#[from] LifeError),
+    Replica(#[from] LifecycleError),
     /// The client or admin port.
     #[error(transparent)]
     Serve(#[from] ServeError),

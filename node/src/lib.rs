@@ -57,7 +57,8 @@ pub mod client {
 pub mod sim {
     pub use crate::server::admin_server;
     pub use crate::service::{
-        Call, Check, Code, Config, News, Probe, Service, Status, Watch, WatchResponse, errors,
+        Call, Check, Code, Config, Probe, Service, Status, Watch, WatchPayload, WatchResponse,
+        errors,
     };
     pub use crate::settings::Settings;
 }

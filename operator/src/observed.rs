@@ -94,7 +94,7 @@ pub struct SlotsView {
     pub left: bool,
     /// What runs, or ran last, in each slot. A slot may be missing although it is below the count:
     /// then nothing was started in it yet.
-    pub lives: BTreeMap<Slot, LifeView>,
+    pub lives: BTreeMap<Slot, InstanceView>,
     /// The template that lives begun now would have. `None` where the platform has no templates, or
     /// has not taken the newest one in yet.
     pub revision: Option<String>,
@@ -105,7 +105,7 @@ pub struct SlotsView {
 
 /// One life of a slot: a pod or a process.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LifeView {
+pub struct InstanceView {
     pub uid: SlotUid,
     pub state: LifeState,
     pub began: Option<UnixMs>,

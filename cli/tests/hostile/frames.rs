@@ -4,7 +4,7 @@
 use super::member::Member;
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
 use crate::process::harness::wait_for;
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_member::peer::HelloRefusal;
 use quorate_member::transport::{FRAME_BYTES_MAX, Hello, HelloReply, Purpose};
 use std::io::{Read as _, Write as _};
@@ -204,7 +204,7 @@ fn callers_who_are_not_who_they_should_be_are_refused_with_the_reason() {
     assert_eq!(reply(&member, &good).refusal, None);
     let seen = HelloRefusal::Stale(good.life.start);
     let life = |secret, incarnation, nonce| {
-        let life = OwnLife::new([secret; 16], incarnation, nonce).told_to(good.to);
+        let life = OwnIncarnation::new([secret; 16], incarnation, nonce).told_to(good.to);
         Hello {
             life,
             ..good.clone()

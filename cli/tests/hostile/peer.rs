@@ -5,7 +5,7 @@ use crate::process::harness::{json, wait_for};
 use quorate_api::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, cluster_client::ClusterClient,
 };
-use quorate_base::incarnation::{OwnLife, PeerLife};
+use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation};
 use quorate_member::peer::HelloRefusal;
 use quorate_member::transport::{FrameReader, Hello, HelloReply, Purpose, put_frame};
 use std::collections::BTreeMap;
@@ -36,9 +36,9 @@ pub struct FakePeer {
     /// Its member ID, once it has been added.
     pub id: Arc<AtomicU64>,
     /// Whom it says to be one start of which directory.
-    pub life: OwnLife,
+    pub life: OwnIncarnation,
     answer: Arc<Mutex<Answer>>,
-    callers: Arc<Mutex<BTreeMap<u64, PeerLife>>>,
+    callers: Arc<Mutex<BTreeMap<u64, PeerIncarnation>>>,
 }
 
 impl FakePeer {
@@ -49,7 +49,7 @@ impl FakePeer {
         let peer = Self {
             url: format!("http://{address}"),
             id: Arc::default(),
-            life: OwnLife::new([7; 16], 5, 9),
+            life: OwnIncarnation::new([7; 16], 5, 9),
             answer: Arc::new(Mutex::new(answer)),
             callers: Arc::default(),
         };
@@ -74,7 +74,7 @@ impl FakePeer {
     }
 
     /// The members that have dialled it, and how they have introduced themselves.
-    pub fn callers(&self) -> BTreeMap<u64, PeerLife> {
+    pub fn callers(&self) -> BTreeMap<u64, PeerIncarnation> {
         self.callers.lock().expect("nobody panicked").clone()
     }
 
@@ -148,9 +148,9 @@ fn cluster<T>(
 fn serve(
     mut stream: &TcpStream,
     id: u64,
-    life: OwnLife,
+    life: OwnIncarnation,
     answer: &Mutex<Answer>,
-    callers: &Mutex<BTreeMap<u64, PeerLife>>,
+    callers: &Mutex<BTreeMap<u64, PeerIncarnation>>,
 ) -> Option<()> {
     let mut reader = FrameReader::new(stream);
     let hello = Hello::decode(reader.next_frame().ok()?).ok()??;

@@ -3,7 +3,7 @@
 
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
 use crate::process::harness::{Cluster, http, json, wait_for};
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_member::peer::HelloRefusal;
 use quorate_member::transport::{Hello, Purpose};
 use std::io::Write as _;
@@ -35,7 +35,7 @@ fn check_restarts(cluster: &mut Cluster, case: &str) {
 
 /// A seal that no directory has made.
 fn forged() -> HelloRefusal {
-    HelloRefusal::Stale(OwnLife::new([66; 16], 1 << 40, 1).told_to(1).start)
+    HelloRefusal::Stale(OwnIncarnation::new([66; 16], 1 << 40, 1).told_to(1).start)
 }
 
 /// What answers to a hello may say against the caller.
@@ -56,7 +56,7 @@ fn a_stranger_at_the_peer_port_is_told_nothing_and_dialled_by_nobody() {
         .map(|slot| stranger.hello(cluster.port(slot), Purpose::Messages))
         .collect();
     let names: Vec<u64> = hellos.iter().map(|hello| hello.to).chain([0, 77]).collect();
-    let lives = [1, 5, u64::MAX].map(|start| OwnLife::new([66; 16], start, 1));
+    let lives = [1, 5, u64::MAX].map(|start| OwnIncarnation::new([66; 16], start, 1));
     for (slot, hello) in hellos.iter().enumerate() {
         for (from, life) in names
             .iter()

@@ -23,21 +23,21 @@ pub struct PeerStart {
 
 /// One life of a peer, as it introduces itself to this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerLife {
+pub struct PeerIncarnation {
     /// What the peer's data directory is called between the two; told to nobody else.
     pub directory: [u8; 16],
     pub start: PeerStart,
 }
 
 #[derive(Clone, Copy)]
-pub struct OwnLife {
+pub struct OwnIncarnation {
     secret: [u8; 16],
     incarnation: u64,
     boot_nonce: u64,
 }
 
 codec! {
-    struct PeerLife { directory, start }
+    struct PeerIncarnation { directory, start }
     struct PeerStart { incarnation, boot_nonce, seal }
 }
 
@@ -49,13 +49,13 @@ impl fmt::Debug for PeerStart {
 }
 
 /// The secret is nobody's business.
-impl fmt::Debug for OwnLife {
+impl fmt::Debug for OwnIncarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "start {}", self.incarnation)
     }
 }
 
-impl OwnLife {
+impl OwnIncarnation {
     pub const fn new(secret: [u8; 16], incarnation: u64, boot_nonce: u64) -> Self {
         Self {
             secret,
@@ -64,8 +64,8 @@ impl OwnLife {
         }
     }
 
-    pub fn told_to(&self, peer: u64) -> PeerLife {
-        PeerLife {
+    pub fn told_to(&self, peer: u64) -> PeerIncarnation {
+        PeerIncarnation {
             directory: self.digest(b"directory", peer, 0, 0),
             start: PeerStart {
                 incarnation: self.incarnation,
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn w7_only_the_seal_of_a_later_start_proves_that_a_directory_is_an_older_copy() {
         const PEER: u64 = 2;
-        let start = |incarnation, boot_nonce| OwnLife::new([7; 16], incarnation, boot_nonce);
+        let start = |incarnation, boot_nonce| OwnIncarnation::new([7; 16], incarnation, boot_nonce);
         let ours = start(5, 50);
         let forged = PeerStart {
             incarnation: 1 << 40,
@@ -126,7 +126,7 @@ mod tests {
             ("told to another peer", start(6, 60).told_to(3), false),
             (
                 "of another directory",
-                OwnLife::new([8; 16], 6, 60).told_to(PEER),
+                OwnIncarnation::new([8; 16], 6, 60).told_to(PEER),
                 false,
             ),
         ];
@@ -138,10 +138,10 @@ mod tests {
 
     #[test]
     fn a_directory_has_one_name_with_a_peer_and_another_with_the_next() {
-        let named = |incarnation, peer| OwnLife::new([7; 16], incarnation, 1).told_to(peer);
+        let named = |incarnation, peer| OwnIncarnation::new([7; 16], incarnation, 1).told_to(peer);
         assert_eq!(named(1, 2).directory, named(9, 2).directory);
         assert_ne!(named(1, 2).directory, named(1, 3).directory);
-        let shown = format!("{:?}", OwnLife::new([7; 16], 3, 1));
+        let shown = format!("{:?}", OwnIncarnation::new([7; 16], 3, 1));
         assert_eq!(shown, "start 3", "no secret in the log");
     }
 }

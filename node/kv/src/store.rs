@@ -122,7 +122,7 @@ impl Store {
         Reader::new(Arc::clone(&self.shared))
     }
 
-    /// The background half of compaction, to be driven by a thread of the replica. One per store.
+    /// The background half of compaction, to be driven by a thread of the member. One per store.
     pub fn compactor(&self) -> Compactor {
         Compactor::new(Arc::clone(&self.shared), self.log.compactor())
     }

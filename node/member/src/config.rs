@@ -1,7 +1,7 @@
 //! What a node must be told before it starts: plain, already checked values.
 //!
 //! May assume nothing about where the values came from (flags, environment, an embedding program).
-//! Must not know: sockets, disks, the replica.
+//! Must not know: sockets, disks, the member.
 
 pub use crate::tls::{Allowed, Own, PortTls, Settings as TlsSettings};
 use std::fmt;

@@ -124,7 +124,7 @@ impl Handle {
         &self.shared.volume
     }
 
-    /// Where the replica stands; replaced after every turn of its loop that changed something.
+    /// Where the member stands; replaced after every turn of its loop that changed something.
     pub fn status(&self) -> Arc<MemberStatus> {
         self.shared.status.load_full()
     }

@@ -1,6 +1,6 @@
 //! One member of a cluster, and the [`Handle`] through which the server uses it.
 //!
-//! `core` decides, `driver` carries out its effects, and `life` turns a data directory into a
+//! `core` decides, `driver` carries out its effects, and `lifecycle` turns a data directory into a
 //! running member. [`transport`] and [`tls`] connect it to its peers. This crate does not serve
 //! HTTP or gRPC.
 #![allow(missing_docs)]
@@ -11,7 +11,7 @@ mod core;
 mod driver;
 mod handle;
 pub mod ids;
-mod life;
+mod lifecycle;
 pub mod metrics;
 pub mod peer;
 mod reply;
@@ -25,11 +25,11 @@ mod types;
 
 pub use driver::history::HISTORY_DIR;
 pub use handle::Handle;
-pub use life::directory::Directory;
-pub use life::error::LifeError;
-pub use life::genesis::{WAL_DIR, from_static_list};
-pub use life::restore::adopt_history;
-pub use life::running::Running;
+pub use lifecycle::directory::Directory;
+pub use lifecycle::error::LifecycleError;
+pub use lifecycle::genesis::{WAL_DIR, from_static_list};
+pub use lifecycle::restore::adopt_history;
+pub use lifecycle::running::Running;
 pub use quorate_kv::Member;
 pub use types::{
     AdminError, Bootstrap, Join, MemberStatus, MembershipView, Phase, Recover, RequestError, Role,

@@ -11,13 +11,11 @@ use quorate_api::limits::ETCD_VERSION;
 
 #[macro_use]
 mod family;
+mod member;
 mod process;
-mod replica;
 mod tls;
 
-pub use replica::{
-    ApplyOp, ApplyTimes, NetworkMetrics, PeerMetrics, ReplicaMetrics, StorageMetrics,
-};
+pub use member::{ApplyOp, ApplyTimes, MemberMetrics, NetworkMetrics, PeerMetrics, StorageMetrics};
 pub use tls::{TlsMetrics, TlsPortMetrics};
 
 /// gRPC codes by number, as they appear in the label `grpc_code`.
@@ -43,7 +41,7 @@ pub const CODES: [&str; 17] = [
 
 pub struct Metrics {
     registry: Registry,
-    pub replica: ReplicaMetrics,
+    pub member: MemberMetrics,
     pub storage: StorageMetrics,
     pub network: NetworkMetrics,
     pub server: ServerMetrics,
@@ -214,7 +212,7 @@ impl RequestTimer {
 impl Default for Metrics {
     fn default() -> Self {
         let registry = Registry::new();
-        let replica = ReplicaMetrics::new(&registry);
+        let member = MemberMetrics::new(&registry);
         let storage = StorageMetrics::new(&registry);
         let network = NetworkMetrics::new(&registry);
         let server = ServerMetrics::new(&registry);
@@ -238,7 +236,7 @@ impl Default for Metrics {
         .set(1);
         Self {
             registry,
-            replica,
+            member,
             storage,
             network,
             server,
@@ -318,7 +316,7 @@ mod tests {
     fn the_families_are_those_that_dashboards_know() {
         let groups = [
             ServerMetrics::ROWS,
-            ReplicaMetrics::ROWS,
+            MemberMetrics::ROWS,
             StorageMetrics::ROWS,
             NetworkMetrics::ROWS,
             TlsMetrics::ROWS,

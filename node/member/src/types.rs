@@ -1,4 +1,4 @@
-//! What callers of the replica say and hear: plain values, no channels, no locks.
+//! What callers of the member say and hear: plain values, no channels, no locks.
 //!
 //! Must not know: how a request travels, which thread answers it, HTTP or gRPC.
 
@@ -217,7 +217,7 @@ pub struct PeerView {
     pub connected: bool,
 }
 
-/// A cheap picture of the replica, replaced as a whole; fields belong together.
+/// A cheap picture of the member, replaced as a whole; fields belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
     pub phase: Phase,

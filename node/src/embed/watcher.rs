@@ -1,6 +1,8 @@
 //! A watch that begins with what is there, and begins again when it has fallen too far behind.
 
-use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse, WatchStream};
+use crate::service::{
+    Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse, WatchStream,
+};
 use quorate_kv::{Event, Interval, KeyValue, RangeRequest, Revision};
 use std::collections::VecDeque;
 
@@ -64,13 +66,15 @@ impl Watcher {
                 continue;
             };
             match response.news {
-                News::Created | News::Progress => {}
-                News::Compacted(_) | News::Canceled => (self.next, self.stream) = (None, None),
-                News::Rejected(why) => {
+                WatchPayload::Created | WatchPayload::Progress => {}
+                WatchPayload::Compacted(_) | WatchPayload::Canceled => {
+                    (self.next, self.stream) = (None, None)
+                }
+                WatchPayload::Rejected(why) => {
                     self.stream = None;
                     return Err(Status::new(Code::ResourceExhausted, why));
                 }
-                News::Events { events, .. } => {
+                WatchPayload::Events { events, .. } => {
                     self.next = events
                         .last()
                         .map(|it| Revision(it.event.kv.mod_revision.0 + 1));

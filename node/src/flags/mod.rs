@@ -1,7 +1,7 @@
 //! The command line and environment of a node: etcd's flags and `ETCD_*` variables, and a short
 //! form for trying it out by hand. Text in, [`NodeConfig`] out; only `--config-file` is opened.
 //!
-//! May assume nothing about its input. Must not know: sockets, disks, the replica. Host names are
+//! May assume nothing about its input. Must not know: sockets, disks, the member. Host names are
 //! resolved here, because a listener needs an address.
 
 mod build;

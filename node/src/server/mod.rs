@@ -21,7 +21,7 @@ mod tests;
 
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
 use conn::connection::{self, Connection, Open, Surface};
-use conn::connection_limit::{Seat, Seats};
+use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
 use conn::listeners::{ClientPort, Listeners};
 use conn::secure::{self, Accepted};
@@ -98,7 +98,7 @@ pub fn serve(
         stopped: Vec::new(),
     };
     let threads = config.threads.max(1);
-    let seats = Seats::new(config.connections_max, shutdown.clone());
+    let permits = ConnectionLimit::new(config.connections_max, shutdown.clone());
     let context = Arc::new(Context::new(config, service, tls, shutdown.clone()));
     let mut workers = Vec::with_capacity(threads);
     let mut first = Some(listeners);
@@ -111,7 +111,7 @@ pub fn serve(
         let acceptor = listeners.map(|listeners| Acceptor {
             listeners,
             workers: std::mem::take(&mut workers),
-            seats: Arc::clone(&seats),
+            permits: Arc::clone(&permits),
         });
         let worker = Worker {
             context: Arc::clone(&context),
@@ -144,7 +144,7 @@ fn runtime() -> io::Result<Runtime> {
 struct Acceptor {
     listeners: Listeners,
     workers: Vec<mpsc::Sender<Arrival>>,
-    seats: Arc<Seats>,
+    permits: Arc<ConnectionLimit>,
 }
 
 /// Of no runtime yet, so that any thread can take it.
@@ -153,7 +153,7 @@ type Arrival = (Unregistered, Guest);
 
 /// A connection's place among the others, and what its port serves.
 struct Guest {
-    seat: Seat,
+    permit: Permit,
     surface: Surface,
     needs_tls: bool,
 }
@@ -184,9 +184,9 @@ impl Worker {
                     .await
             });
             for listener in acceptor.listeners.clients {
-                let (context, seats) = (Arc::clone(&self.context), Arc::clone(&acceptor.seats));
+                let (context, permits) = (Arc::clone(&self.context), Arc::clone(&acceptor.permits));
                 let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());
-                tasks.spawn(accept(context, listener, seats, workers, stop));
+                tasks.spawn(accept(context, listener, permits, workers, stop));
             }
             for ((listener, _), has_tls) in acceptor.listeners.monitors {
                 let context = Arc::clone(&self.context);
@@ -237,7 +237,7 @@ impl Worker {
 async fn accept(
     context: Arc<Context>,
     port: ClientPort,
-    seats: Arc<Seats>,
+    permits: Arc<ConnectionLimit>,
     workers: Vec<mpsc::Sender<Arrival>>,
     shutdown: CancellationToken,
 ) {
@@ -271,7 +271,7 @@ async fn accept(
                 continue;
             }
         };
-        let Some(seat) = seats.take().await else {
+        let Some(permit) = permits.take().await else {
             context.metrics.server.refused_connections.inc();
             let now = Instant::now();
             if complained.is_none_or(|last| now - last > COMPLAINT_PAUSE) {
@@ -291,7 +291,7 @@ async fn accept(
             .send((
                 stream,
                 Guest {
-                    seat,
+                    permit,
                     surface,
                     needs_tls,
                 },
@@ -323,7 +323,7 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
 async fn serve_client(context: Arc<Context>, stream: Accepted<ClientSocket>, guest: Guest) {
     let is_secure = matches!(stream, Either::Right(_));
     let connection = Connection::new(context, secure::caller(&stream), is_secure, guest.surface);
-    connection::serve(connection, stream, guest.seat).await;
+    connection::serve(connection, stream, guest.permit).await;
 }
 
 async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSocket, guest: Guest) {
@@ -331,7 +331,7 @@ async fn serve_secure(context: Arc<Context>, port: Arc<Port>, stream: ClientSock
     let allowed = || !guest.needs_tls || *plaintext.borrow();
     let stream = tokio::select! {
         stream = secure::handshake(&port, &context.handshakes, stream, allowed) => stream,
-        () = guest.seat.closing().cancelled() => None,
+        () = guest.permit.closing().cancelled() => None,
     };
     match stream {
         Some(stream @ Either::Left(_)) if guest.needs_tls => {
@@ -351,7 +351,7 @@ async fn serve_plaintext(
     mut allowed: watch::Receiver<bool>,
 ) {
     let _open = Open::new(context.metrics.server.plaintext_connections.clone());
-    let closing = guest.seat.closing().clone();
+    let closing = guest.permit.closing().clone();
     let forbidden = async {
         // An error: the settings are gone, and the server with them.
         let _ = allowed.wait_for(|allowed| !allowed).await;

@@ -4,7 +4,7 @@
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::kv::{mismatch, propose};
-use super::permissions::Asked;
+use super::permissions::Request;
 use bytes::Bytes;
 use quorate_base::env::threads::offload;
 use quorate_kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
@@ -97,8 +97,12 @@ impl Call<'_> {
         user: &str,
         password: String,
     ) -> Result<(Revision, String), Status> {
-        let _room = self.enter(Asked::Authenticate).await?;
-        let auth = self.client.fresh_reader(Asked::Authenticate).await?.auth();
+        let _room = self.enter(Request::Authenticate).await?;
+        let auth = self
+            .client
+            .fresh_reader(Request::Authenticate)
+            .await?
+            .auth();
         if !auth.status.enabled {
             return Err(errors::AUTH_NOT_ENABLED);
         }
@@ -147,7 +151,7 @@ impl Call<'_> {
 
     /// What is stored of a password.
     pub async fn hash_password(self, password: Password) -> Result<String, Status> {
-        let _room = self.enter(Asked::AuthManagement).await?;
+        let _room = self.enter(Request::AuthManagement).await?;
         match password {
             Password::Hashed(hash) => Ok(hash),
             Password::Plain(plain) => {
@@ -159,7 +163,7 @@ impl Call<'_> {
 
     /// Changes users or roles, or switches auth on or off.
     pub async fn change_auth(self, op: AuthOp) -> Result<Revision, Status> {
-        let _room = self.enter(Asked::AuthManagement).await?;
+        let _room = self.enter(Request::AuthManagement).await?;
         Ok(propose(self.client, Op::Auth(op)).await?.0)
     }
 
@@ -171,27 +175,27 @@ impl Call<'_> {
         } = self.client;
         let has_token =
             *has_bad_token || credentials.as_ref().is_some_and(|it| it.revision.is_some());
-        let (revision, auth) = self.read_auth(Asked::AuthStatus { has_token }).await?;
+        let (revision, auth) = self.read_auth(Request::AuthStatus { has_token }).await?;
         Ok((revision, auth.status))
     }
 
     pub async fn users(self) -> Result<(Revision, Vec<String>), Status> {
-        let (revision, auth) = self.read_auth(Asked::AuthListing).await?;
+        let (revision, auth) = self.read_auth(Request::AuthListing).await?;
         Ok((revision, auth.user_names()))
     }
 
     pub async fn roles(self) -> Result<(Revision, Vec<String>), Status> {
-        let (revision, auth) = self.read_auth(Asked::AuthListing).await?;
+        let (revision, auth) = self.read_auth(Request::AuthListing).await?;
         Ok((revision, auth.roles.keys().cloned().collect()))
     }
 
     pub async fn roles_of(self, user: &str) -> Result<(Revision, Vec<String>), Status> {
-        let (revision, auth) = self.read_auth(Asked::User(user)).await?;
+        let (revision, auth) = self.read_auth(Request::User(user)).await?;
         Ok((revision, auth.user(user)?.roles.iter().cloned().collect()))
     }
 
     pub async fn permissions_of(self, role: &str) -> Result<(Revision, Vec<Permission>), Status> {
-        let (revision, auth) = self.read_auth(Asked::Role(role)).await?;
+        let (revision, auth) = self.read_auth(Request::Role(role)).await?;
         let mut permissions = auth.role(role)?.to_vec();
         if role == ROOT {
             let interval = Interval::From(Bytes::new());
@@ -204,7 +208,7 @@ impl Call<'_> {
         Ok((revision, permissions))
     }
 
-    async fn read_auth(self, asked: Asked<'_>) -> Result<(Revision, Arc<Auth>), Status> {
+    async fn read_auth(self, asked: Request<'_>) -> Result<(Revision, Arc<Auth>), Status> {
         let _room = self.enter(asked).await?;
         let reader = self.client.fresh_reader(asked).await?;
         Ok((reader.revision(), reader.auth()))

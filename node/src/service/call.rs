@@ -289,7 +289,7 @@ impl Client {
     }
 
     /// Does long work away from the threads that serve, in turn with other clients.
-    pub(crate) async fn away<T: Send + 'static>(
+    pub(crate) async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {

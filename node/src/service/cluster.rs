@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::errors::Status;
-use super::permissions::Asked;
+use super::permissions::Request;
 use quorate_member::peer::MemberChange;
 use quorate_member::{AdminError, MemberStatus, MembershipView};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl Call<'_> {
         peer_urls: Vec<String>,
         learner: bool,
     ) -> Result<(u64, MembershipView), Status> {
-        let _room = self.enter(Asked::MemberChange).await?;
+        let _room = self.enter(Request::MemberChange).await?;
         let id = self.client.service.handle.new_member_id(&peer_urls);
         let add = MemberChange::Add {
             id,
@@ -33,7 +33,7 @@ impl Call<'_> {
     }
 
     pub async fn member_remove(self, id: u64) -> Result<MembershipView, Status> {
-        let _room = self.enter(Asked::MemberChange).await?;
+        let _room = self.enter(Request::MemberChange).await?;
         let expected = None;
         Ok(self.change(MemberChange::Remove { id, expected }).await?)
     }
@@ -43,19 +43,19 @@ impl Call<'_> {
         id: u64,
         peer_urls: Vec<String>,
     ) -> Result<MembershipView, Status> {
-        let _room = self.enter(Asked::MemberChange).await?;
+        let _room = self.enter(Request::MemberChange).await?;
         Ok(self.change(MemberChange::Update { id, peer_urls }).await?)
     }
 
     pub async fn member_promote(self, id: u64) -> Result<MembershipView, Status> {
-        let _room = self.enter(Asked::MemberChange).await?;
+        let _room = self.enter(Request::MemberChange).await?;
         let expected = None;
         Ok(self.change(MemberChange::Promote { id, expected }).await?)
     }
 
     /// The members by ID: as a quorum has them, or as this member has them.
     pub async fn member_list(self, linearizable: bool) -> Result<Arc<MemberStatus>, Status> {
-        let _room = self.enter(Asked::MemberList).await?;
+        let _room = self.enter(Request::MemberList).await?;
         let handle = &self.client.service.handle;
         if linearizable {
             handle.read_barrier().await?;

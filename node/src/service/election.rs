@@ -6,7 +6,7 @@
 use super::call::Call;
 use super::errors::{Code, Status};
 use super::watch::stream::WatchStream;
-use super::watch::types::{News, Watch};
+use super::watch::types::{Watch, WatchPayload};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_kv::{
@@ -211,10 +211,10 @@ async fn next_change(stream: &WatchStream) -> Result<Option<KeyValue>, Status> {
     loop {
         for response in stream.next().await? {
             match response.news {
-                News::Created | News::Progress => {}
-                News::Rejected(reason) => return Err(Status::new(Code::Unknown, reason)),
-                News::Canceled | News::Compacted(_) => return Ok(None),
-                News::Events { events, .. } => {
+                WatchPayload::Created | WatchPayload::Progress => {}
+                WatchPayload::Rejected(reason) => return Err(Status::new(Code::Unknown, reason)),
+                WatchPayload::Canceled | WatchPayload::Compacted(_) => return Ok(None),
+                WatchPayload::Events { events, .. } => {
                     let put = events.first().filter(|it| !it.event.is_deletion());
                     return Ok(put.map(|it| it.event.kv.clone()));
                 }

@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::errors::{self, Status};
-use super::permissions::Asked;
+use super::permissions::Request;
 use bytes::Bytes;
 use quorate_kv::{Interval, KeyChange, Revision};
 
@@ -14,7 +14,7 @@ impl Call<'_> {
 
     /// The revision that was the newest when the second began that a moment is in, ms since 1970.
     pub async fn revision_at(self, unix_ms: u64) -> Result<Revision, Status> {
-        let _room = self.enter(Asked::RevisionAt).await?;
+        let _room = self.enter(Request::RevisionAt).await?;
         let service = &self.client.service;
         service.handle.read_barrier().await?;
         Ok(service.reader()?.revision_at(unix_ms))
@@ -28,11 +28,14 @@ impl Call<'_> {
         limit: usize,
     ) -> Result<(Vec<KeyChange>, Revision), Status> {
         let interval = Interval::Key(key.clone());
-        let _room = self.enter(Asked::Changes(&interval)).await?;
+        let _room = self.enter(Request::Changes(&interval)).await?;
         if key.is_empty() {
             return Err(errors::KEY_NOT_PROVIDED);
         }
-        let reader = self.client.fresh_reader(Asked::Changes(&interval)).await?;
+        let reader = self
+            .client
+            .fresh_reader(Request::Changes(&interval))
+            .await?;
         // Each change is read from disk.
         let changes = move || {
             Ok((
@@ -40,6 +43,6 @@ impl Call<'_> {
                 reader.compact_revision().max(Revision(0)),
             ))
         };
-        self.client.away(changes).await
+        self.client.offload(changes).await
     }
 }

@@ -5,7 +5,7 @@
 use super::call::{Briefing, Call, Service};
 use super::errors::{Code, Status};
 use super::maintenance::Standing;
-use super::permissions::Asked;
+use super::permissions::Request;
 use super::timers::SlowRequest;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -93,10 +93,10 @@ impl Call<'_> {
         self,
         look: impl FnOnce(&Reader, &[Interval]) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let _room = self.enter(Asked::Browse).await?;
-        let reader = self.client.fresh_reader(Asked::Browse).await?;
+        let _room = self.enter(Request::Browse).await?;
+        let reader = self.client.fresh_reader(Request::Browse).await?;
         let granted = reader.granted(self.client.credentials.as_ref())?;
-        self.away(move || look(&reader, &granted.reads)).await
+        self.offload(move || look(&reader, &granted.reads)).await
     }
 
     /// Leases from an ID on, and where the next page begins. Root is shown all, another user those
@@ -105,9 +105,9 @@ impl Call<'_> {
         self,
         from: LeaseId,
     ) -> Result<(Vec<ListedLease>, Option<LeaseId>), Status> {
-        let _room = self.enter(Asked::Browse).await?;
+        let _room = self.enter(Request::Browse).await?;
         let client = self.client;
-        let reader = client.fresh_reader(Asked::Browse).await?;
+        let reader = client.fresh_reader(Request::Browse).await?;
         let is_root = reader.granted(client.credentials.as_ref())?.is_root;
         let mut ids = reader.lease_ids(from, LEASES_MAX + 1);
         let next = ids.drain(ids.len().min(LEASES_MAX)..).next();
@@ -118,9 +118,9 @@ impl Call<'_> {
             );
             let may_read = |key: &Bytes| {
                 let key = Interval::Key(key.clone());
-                client.authorize(&reader, Asked::Changes(&key)).is_ok()
+                client.authorize(&reader, Request::Changes(&key)).is_ok()
             };
-            let whole = Asked::TimeToLive {
+            let whole = Request::TimeToLive {
                 id,
                 with_keys: true,
             };
@@ -137,7 +137,7 @@ impl Call<'_> {
                 key_count: reader.count_lease_keys(id, LEASE_KEYS_COUNTED),
                 keys: keys.into_iter().map(cut).collect(),
                 is_revocable: !client.is_read_only
-                    && client.authorize(&reader, Asked::Revoke(id)).is_ok(),
+                    && client.authorize(&reader, Request::Revoke(id)).is_ok(),
             })
         };
         let leases = join_all(ids.into_iter().map(listed)).await;
@@ -145,7 +145,7 @@ impl Call<'_> {
     }
 
     pub async fn rights(self) -> Result<Rights, Status> {
-        let _room = self.enter(Asked::Status).await?;
+        let _room = self.enter(Request::Status).await?;
         let (reader, credentials) = (self.client.service.reader()?, &self.client.credentials);
         Ok(Rights {
             is_auth_enabled: reader.auth().status.enabled,
@@ -166,17 +166,17 @@ impl Call<'_> {
 
     /// From how many ms on a request is slow, and the last such ones, the newest first.
     pub async fn slow_requests(self) -> Result<(u64, Vec<SlowRequest>), Status> {
-        let _room = self.enter(Asked::SlowRequests).await?;
+        let _room = self.enter(Request::SlowRequests).await?;
         let service = &self.client.service;
         Ok((service.config.slow_request_ms, service.timers.slow()))
     }
 
     /// Does long work for this call away from the threads that serve.
-    pub(crate) async fn away<T: Send + 'static>(
+    pub(crate) async fn offload<T: Send + 'static>(
         self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        self.client.away(work).await
+        self.client.offload(work).await
     }
 }
 

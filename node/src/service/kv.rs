@@ -7,7 +7,7 @@ use super::budget::{Held, SMALL_BYTES};
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
 use super::maintenance::Shortage;
-use super::permissions::Asked;
+use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_base::env::within;
@@ -42,7 +42,7 @@ impl Call<'_> {
         request: RangeRequest,
         make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let _room = self.enter(Asked::Range(&request)).await?;
+        let _room = self.enter(Request::Range(&request)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
         let answer = range(self.client, &mut stopwatch, request, make).await;
@@ -51,7 +51,7 @@ impl Call<'_> {
     }
 
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
-        let _room = self.enter(Asked::Put(&put)).await?;
+        let _room = self.enter(Request::Put(&put)).await?;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
         let answer = write_put(self.client, &mut stopwatch, put).await;
         stopwatch.stop(Timed::Put, &answer);
@@ -62,7 +62,7 @@ impl Call<'_> {
         self,
         delete: DeleteRange,
     ) -> Result<(Revision, DeleteRangeResult), Status> {
-        let _room = self.enter(Asked::DeleteRange(&delete)).await?;
+        let _room = self.enter(Request::DeleteRange(&delete)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
         let answer = write_delete(self.client, &mut stopwatch, delete).await;
@@ -72,7 +72,7 @@ impl Call<'_> {
 
     /// Runs a transaction: without the log when it only reads.
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
-        let _room = self.enter(Asked::Txn(&txn)).await?;
+        let _room = self.enter(Request::Txn(&txn)).await?;
         let service = &self.client.service;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
@@ -94,7 +94,7 @@ impl Call<'_> {
     /// Forgets old revisions; with `physical` it also waits until this member has done it. Returns
     /// the store's revision.
     pub async fn compact(self, compact: Compact) -> Result<Revision, Status> {
-        let _room = self.enter(Asked::Compact).await?;
+        let _room = self.enter(Request::Compact).await?;
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
         let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
@@ -122,7 +122,7 @@ async fn range<T: Send + 'static>(
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
     service.before_read(request.serializable).await?;
-    let reader = client.reader(Asked::Range(&request))?;
+    let reader = client.reader(Request::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() {
@@ -209,7 +209,7 @@ async fn read_txn(
     stopwatch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
     stopwatch.enter(Phase::Room);
-    let reader = client.reader(Asked::Txn(&txn))?;
+    let reader = client.reader(Request::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
     let mut room = room(client, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
@@ -255,7 +255,7 @@ async fn weigh(
     }
     let (reader, reads) = (Arc::clone(reader), reads.clone());
     let whole = move || Ok(reader.weigh(&reads, Weight::MAX));
-    client.away(whole).await
+    client.offload(whole).await
 }
 
 /// Room for an answer of this weight; none is needed for a small one.
@@ -279,7 +279,7 @@ async fn answer<T: Send + 'static>(
     }
     let counted = move || Ok((make()?, room.held));
     // The room is kept until the answer is here, and then counted by what it has become.
-    let (answer, _held) = client.away(counted).await?;
+    let (answer, _held) = client.offload(counted).await?;
     Ok(answer)
 }
 

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::errors::{self, Status};
 use super::kv::{mismatch, propose};
-use super::permissions::Asked;
+use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
@@ -26,7 +26,7 @@ impl Call<'_> {
     /// Grants a lease of `ttl` seconds, but long enough to outlast an election. With ID 0 one is
     /// chosen. Returns ID and TTL.
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
-        let _room = self.enter(Asked::Grant).await?;
+        let _room = self.enter(Request::Grant).await?;
         let service = &self.client.service;
         service.check_quota(quota::LEASE_BYTES).await?;
         if ttl > TTL_MAX {
@@ -47,7 +47,7 @@ impl Call<'_> {
 
     /// Ends a lease, and deletes its keys in one revision.
     pub async fn revoke(self, id: LeaseId) -> Result<Revision, Status> {
-        let _room = self.enter(Asked::Revoke(id)).await?;
+        let _room = self.enter(Request::Revoke(id)).await?;
         let watch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
         let answer = propose(self.client, Op::Lease(LeaseOp::Revoke(id))).await;
         watch.stop(Timed::LeaseRevoke, &answer);
@@ -57,7 +57,7 @@ impl Call<'_> {
     /// Returns for how many seconds the lease lasts at least, counted from before this call;
     /// `None` when it has ended.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
-        let _room = self.enter(Asked::KeepAlive(id)).await?;
+        let _room = self.enter(Request::KeepAlive(id)).await?;
         let service = &self.client.service;
         let known = service.handle.reader().and_then(|it| it.lease(id));
         let renewed = match known {
@@ -67,7 +67,7 @@ impl Call<'_> {
         if renewed.is_none() {
             service.handle.read_barrier().await?;
         }
-        let reader = self.client.reader(Asked::KeepAlive(id))?;
+        let reader = self.client.reader(Request::KeepAlive(id))?;
         // In this order: a success never names a revision at which the lease had ended.
         let (revision, lease) = (reader.revision(), reader.lease(id));
         if lease.is_none() {
@@ -92,7 +92,7 @@ impl Call<'_> {
         id: LeaseId,
         with_keys: bool,
     ) -> Result<(Revision, Option<TimeToLive>), Status> {
-        let asked = Asked::TimeToLive { id, with_keys };
+        let asked = Request::TimeToLive { id, with_keys };
         let _room = self.enter(asked).await?;
         let service = &self.client.service;
         // The leader may have seen it end a moment before us, or have just taken over.
@@ -110,7 +110,7 @@ impl Call<'_> {
             for key in &keys {
                 // It may have been attached since the check.
                 self.client
-                    .authorize(&reader, Asked::Changes(&Interval::Key(key.clone())))?;
+                    .authorize(&reader, Request::Changes(&Interval::Key(key.clone())))?;
             }
             if let Some(remaining_ms) = service.handle.ask_lease(id, false).await {
                 let (remaining, granted) = (remaining_ms / 1000, lease.ttl);
@@ -129,7 +129,7 @@ impl Call<'_> {
 
     /// The leases that this member knows.
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
-        let _room = self.enter(Asked::Leases).await?;
+        let _room = self.enter(Request::Leases).await?;
         let reader = self.client.service.reader()?;
         let ids = reader.leases().into_iter().map(|(id, _)| id);
         Ok((reader.revision(), ids.collect()))

@@ -3,7 +3,7 @@
 use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use super::kv::propose;
-use super::permissions::Asked;
+use super::permissions::Request;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
 use quorate_kv::{Alarm, HashKv, Op, Response, Revision};
@@ -106,14 +106,14 @@ impl Service {
 impl Call<'_> {
     /// Where this member stands; answered in every phase.
     pub async fn status(self) -> Result<Standing, Status> {
-        let _room = self.enter(Asked::Status).await?;
+        let _room = self.enter(Request::Status).await?;
         Ok(self.client.service.standing())
     }
 
     /// Every alarm that was raised before this call.
     pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
-        let _room = self.enter(Asked::Alarms).await?;
-        let reader = self.client.fresh_reader(Asked::Alarms).await?;
+        let _room = self.enter(Request::Alarms).await?;
+        let reader = self.client.fresh_reader(Request::Alarms).await?;
         Ok((reader.revision(), reader.alarms()))
     }
 
@@ -123,7 +123,7 @@ impl Call<'_> {
         alarm: Option<Alarm>,
         raised: bool,
     ) -> Result<(Revision, Vec<Alarm>), Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
         let op = alarm.map_or(Op::Noop, |alarm| Op::Alarm { alarm, raised });
         let (revision, response) = propose(self.client, op).await?;
         let is_affected = raised || response == Response::Alarm { was_raised: true };
@@ -133,8 +133,8 @@ impl Call<'_> {
     /// Refuses every `target`: no release of etcd reads our files. `None` cancels, which always
     /// succeeds.
     pub async fn downgrade(self, target: Option<&str>) -> Result<Revision, Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
-        let reader = self.client.fresh_reader(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
+        let reader = self.client.fresh_reader(Request::Maintenance).await?;
         let Some(target) = target else {
             return Ok(reader.revision());
         };
@@ -151,7 +151,7 @@ impl Call<'_> {
 
     /// Answers at once: space is reclaimed in the background, all the time.
     pub async fn defragment(self) -> Result<(), Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
         let metrics = &self.client.service.metrics.server;
         metrics.defrag_duration.observe(0.0);
         Ok(())
@@ -160,7 +160,7 @@ impl Call<'_> {
     /// Hashes the stored versions (up to a revision), for members to be compared. Returns the
     /// store's revision with it.
     pub async fn hash_kv(self, revision: Option<Revision>) -> Result<(Revision, HashKv), Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
         let service = Arc::clone(&self.client.service);
         let reader = service.reader()?;
         // It visits every key.
@@ -174,11 +174,11 @@ impl Call<'_> {
             timer.observe(service.clock.seconds_since(started_ns));
             Ok((reader.revision(), hashed))
         };
-        self.client.away(hash).await
+        self.client.offload(hash).await
     }
 
     pub async fn move_leader(self, to: u64) -> Result<(), Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
         let handle = &self.client.service.handle;
         handle.transfer_leader(Some(to)).await?;
         Ok(())

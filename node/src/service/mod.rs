@@ -45,7 +45,7 @@ pub use overload::INFLIGHT_REQUESTS_MAX;
 pub use range_stream::Pages;
 pub use timers::SlowRequest;
 pub use watch::stream::WatchStream;
-pub use watch::types::{News, SharedEvent, Watch, WatchResponse};
+pub use watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};
 
 pub use quorate_member::{
     AdminError, Bootstrap, Join, Member, MemberStatus, MembershipView, Phase, Recover,

@@ -21,7 +21,7 @@ enum ServedBy {
 
 /// Every call, with what decides about it. None gets in without being one of these.
 #[derive(Clone, Copy)]
-pub(super) enum Asked<'a> {
+pub(super) enum Request<'a> {
     Range(&'a RangeRequest),
     Put(&'a Put),
     DeleteRange(&'a DeleteRange),
@@ -60,7 +60,7 @@ pub(super) enum Asked<'a> {
     AuthManagement,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> Request<'a> {
     fn access(self) -> Access<'a> {
         match self {
             Self::Authenticate | Self::AuthStatus { has_token: false } => Access::Anybody,
@@ -140,11 +140,13 @@ fn is_new(reader: &Reader) -> bool {
 }
 
 impl Client {
-    pub(super) fn authorize(&self, reader: &Reader, asked: Asked<'_>) -> Result<(), Status> {
+    pub(super) fn authorize(&self, reader: &Reader, asked: Request<'_>) -> Result<(), Status> {
         if self.caller.identity == Identity::Node {
             return Ok(());
         }
-        if self.service.settings.awaits_auth() && is_new(reader) && !matches!(asked, Asked::Status)
+        if self.service.settings.awaits_auth()
+            && is_new(reader)
+            && !matches!(asked, Request::Status)
         {
             return Err(errors::AWAITS_AUTH);
         }
@@ -159,20 +161,20 @@ impl Client {
     }
 
     /// The state to read from, once it says that the caller may.
-    pub(super) fn reader(&self, asked: Asked<'_>) -> Result<Arc<Reader>, Status> {
+    pub(super) fn reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
         let reader = self.service.reader()?;
         self.authorize(&reader, asked)?;
         Ok(reader)
     }
 
     /// The same with everything in it that was acknowledged before this call.
-    pub(super) async fn fresh_reader(&self, asked: Asked<'_>) -> Result<Arc<Reader>, Status> {
+    pub(super) async fn fresh_reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
         self.service.handle.read_barrier().await?;
         self.reader(asked)
     }
 
     /// Refuses what the caller may not do. This member may lag, so it catches up before it says no.
-    pub(super) async fn permit(&self, asked: Asked<'_>) -> Result<(), Status> {
+    pub(super) async fn permit(&self, asked: Request<'_>) -> Result<(), Status> {
         let check = || {
             self.service
                 .handle
@@ -182,13 +184,12 @@ impl Client {
         match (check(), asked) {
             (Some(Ok(())), _) => Ok(()),
             // A node without a state may say so.
-            (None, Asked::Status) => Ok(()),
+            (None, Request::Status) => Ok(()),
             // These are checked again when they read, or are applied; but not against a setting.
-            (None, Asked::Range(_) | Asked::Put(_) | Asked::DeleteRange(_) | Asked::Txn(_))
-                if !self.service.settings.awaits_auth() =>
-            {
-                Ok(())
-            }
+            (
+                None,
+                Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
+            ) if !self.service.settings.awaits_auth() => Ok(()),
             _ => {
                 // Without a quorum, what is known here decides.
                 let _ = self.service.handle.read_barrier().await;
@@ -200,7 +201,7 @@ impl Client {
 
 impl<'a> Call<'a> {
     /// Lets the call in, or refuses it. Every call of etcd's API begins here.
-    pub(super) async fn enter(self, asked: Asked<'_>) -> Result<Admitted<'a>, Status> {
+    pub(super) async fn enter(self, asked: Request<'_>) -> Result<Admitted<'a>, Status> {
         let room = self.admit(asked.served_by())?;
         if self.client.is_read_only && asked.may_change_something() {
             return Err(errors::READ_ONLY);

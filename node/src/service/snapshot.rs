@@ -3,7 +3,7 @@
 
 use super::call::{Call, Client};
 use super::errors::{self, Status};
-use super::permissions::Asked;
+use super::permissions::Request;
 use bytes::Bytes;
 use quorate_base::env::within;
 use quorate_kv::{self as kv, Archive};
@@ -33,14 +33,14 @@ impl Call<'_> {
     /// A snapshot with every write that was acknowledged before this call. Without a quorum, when
     /// a backup is needed most, it holds what this member has.
     pub async fn snapshot(self) -> Result<Download, Status> {
-        let _room = self.enter(Asked::Maintenance).await?;
+        let _room = self.enter(Request::Maintenance).await?;
         let service = &self.client.service;
         let turn = Arc::clone(&service.snapshots).try_acquire_owned();
         let _turn = turn.or(Err(errors::TOO_MANY_REQUESTS))?;
         if service.member().leader != 0 {
             service.handle.read_barrier().await?;
         }
-        let backup = self.client.reader(Asked::Maintenance)?.backup();
+        let backup = self.client.reader(Request::Maintenance)?.backup();
         let durable = async {
             while !backup.is_ready() {
                 service.clock.timer(DURABLE_INTERVAL).await;
@@ -51,7 +51,7 @@ impl Call<'_> {
             .ok_or(errors::TIMEOUT)?;
         let began_ns = service.clock.monotonic_ns();
         self.client
-            .away(move || {
+            .offload(move || {
                 Ok(Download {
                     archive: backup.take()?,
                     began_ns,
@@ -78,7 +78,7 @@ impl Download {
             let piece = self.archive.next_piece().map_err(kv::Error::from)?;
             Ok(piece.map(|piece| (piece, self)))
         };
-        let next = client.away(read).await?;
+        let next = client.offload(read).await?;
         if next.is_none() {
             let took_s = clock.seconds_since(began_ns);
             service.metrics.server.snapshot_duration.observe(took_s);

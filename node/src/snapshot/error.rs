@@ -1,7 +1,7 @@
 //! Why a snapshot file cannot be used.
 
 use quorate_kv as kv;
-use quorate_member::LifeError;
+use quorate_member::LifecycleError;
 use quorate_storage as storage;
 use std::io;
 use std::path::PathBuf;
@@ -37,5 +37,5 @@ pub enum Error {
     #[error(transparent)]
     State(#[from] kv::Fatal),
     #[error(transparent)]
-    Member(#[from] LifeError),
+    Member(#[from] LifecycleError),
 }

@@ -13,7 +13,7 @@ use crate::config::{InitialState, NodeConfig, Start};
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
 use quorate_kv::{Import, Revision, Store};
-use quorate_member::{HISTORY_DIR, LifeError, adopt_history, from_static_list};
+use quorate_member::{HISTORY_DIR, LifecycleError, adopt_history, from_static_list};
 use quorate_storage::DataDir;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
 use quorate_storage::revision_log::Options;
@@ -129,7 +129,7 @@ impl Snapshot {
             initial_cluster,
             &token,
         )
-        .map_err(LifeError::from)?;
+        .map_err(LifecycleError::from)?;
 
         fs::create_dir_all(parent)?;
         let scratch = tempfile::TempDir::with_prefix_in("restoring-", parent)?;

@@ -59,7 +59,7 @@ pub enum Error {
         "{path:?}: {why}. This member may have voted or acknowledged what is lost, so it must not take part again under its old ID: remove it from the cluster and add a new member with an empty directory. Nothing was changed"
     )]
     LostPromise { path: String, why: String },
-    /// Bytes are not what was written. The replica rebuilds from a snapshot of a peer; a single
+    /// Bytes are not what was written. The member rebuilds from a snapshot of a peer; a single
     /// voter has none and must restore a backup.
     #[error(
         "{path} is damaged at byte {offset}: {what}; \

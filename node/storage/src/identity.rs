@@ -9,7 +9,7 @@ use super::lock::Lock;
 use super::twin::{self, Flaw, Found, Record, Small, Twin};
 use quorate_base::codec::codec;
 use quorate_base::env::{Disk, OpenMode, Rng};
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::MemberId;
 use std::io;
 use std::sync::Arc;
@@ -215,9 +215,9 @@ impl DataDir {
         self.boot_nonce
     }
 
-    pub const fn life(&self) -> OwnLife {
+    pub const fn life(&self) -> OwnIncarnation {
         let record = self.record();
-        OwnLife::new(record.secret, record.incarnation, self.boot_nonce)
+        OwnIncarnation::new(record.secret, record.incarnation, self.boot_nonce)
     }
 
     const fn record(&self) -> &IdentityRecord {

@@ -9,7 +9,7 @@ use super::error::{Error, is_full, misplaced};
 use super::twin::{self, Found, Small, Twin};
 use quorate_base::codec::codec;
 use quorate_base::env::{Disk, OpenMode};
-use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use quorate_raft::{MemberId, mark};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -63,7 +63,7 @@ impl fmt::Display for PeerRefusal {
 }
 
 /// Whether a peer may take part, given the latest life of it that was seen.
-pub fn decide(seen: Option<&PeerLife>, claimed: &PeerLife) -> PeerDecision {
+pub fn decide(seen: Option<&PeerIncarnation>, claimed: &PeerIncarnation) -> PeerDecision {
     let Some(seen) = seen else {
         return PeerDecision::Unseen;
     };
@@ -93,7 +93,7 @@ pub struct PeersSeen {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Kept {
-    seen: BTreeMap<MemberId, PeerLife>,
+    seen: BTreeMap<MemberId, PeerIncarnation>,
     /// Where members were reached when this one joined.
     seeds: Vec<String>,
 }
@@ -181,7 +181,7 @@ impl PeersSeen {
     pub fn introduce(
         &mut self,
         peer: MemberId,
-        claimed: PeerLife,
+        claimed: PeerIncarnation,
         known: bool,
     ) -> Result<PeerDecision, Error> {
         let decision = decide(self.kept().seen.get(&peer), &claimed);
@@ -229,14 +229,14 @@ mod tests {
     use super::*;
     use quorate_base::env::real::RealDisk;
     use quorate_base::env::sim::SimDisk;
-    use quorate_base::incarnation::OwnLife;
+    use quorate_base::incarnation::OwnIncarnation;
 
-    fn life() -> PeerLife {
+    fn life() -> PeerIncarnation {
         start(5, 9)
     }
 
-    fn start(incarnation: u64, boot_nonce: u64) -> PeerLife {
-        OwnLife::new([1; 16], incarnation, boot_nonce).told_to(1)
+    fn start(incarnation: u64, boot_nonce: u64) -> PeerIncarnation {
+        OwnIncarnation::new([1; 16], incarnation, boot_nonce).told_to(1)
     }
 
     fn open(disk: &Arc<dyn Disk>, must_exist: bool) -> Result<PeersSeen, Error> {
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn every_kind_of_peer_gets_its_decision() {
         let seen = life().start;
-        let other = OwnLife::new([2; 16], 6, 1).told_to(1);
+        let other = OwnIncarnation::new([2; 16], 6, 1).told_to(1);
         let older = PeerRefusal::OlderStart { seen, claimed: 4 };
         let copied = PeerRefusal::CopiedDirectory { seen };
         let claims = [
@@ -301,7 +301,7 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(root.path()));
         let mut seen = open(&disk, false).unwrap();
         let peer = MemberId(3);
-        let forged = OwnLife::new([2; 16], 1 << 40, 1).told_to(1);
+        let forged = OwnIncarnation::new([2; 16], 1 << 40, 1).told_to(1);
         assert_eq!(
             seen.introduce(peer, forged, false).unwrap(),
             PeerDecision::Unseen

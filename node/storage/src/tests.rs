@@ -7,7 +7,7 @@
 use super::*;
 use quorate_base::env::Rng;
 use quorate_base::env::sim::{Loss, SimDisk};
-use quorate_base::incarnation::{OwnLife, PeerLife};
+use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation};
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, MemberId, Payload, Persist, PersistId, Term,
 };
@@ -34,8 +34,8 @@ const HARD_STATE: HardState = HardState {
 };
 
 /// A start of the peer's directory.
-fn told(incarnation: u64) -> PeerLife {
-    OwnLife::new([5; 16], incarnation, 77).told_to(1)
+fn told(incarnation: u64) -> PeerIncarnation {
+    OwnIncarnation::new([5; 16], incarnation, 77).told_to(1)
 }
 
 struct Counter(u64);

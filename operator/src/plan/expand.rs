@@ -11,7 +11,7 @@
 use super::guard::{STOP, pass};
 use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, replace};
 use crate::ids::{Slot, UnixMs};
-use crate::observed::{Growth, LifeState, LifeView, Seen, VolumeView};
+use crate::observed::{Growth, InstanceView, LifeState, Seen, VolumeView};
 use crate::quantity::show_bytes;
 use crate::record::{ExpandVolumes, Operation, OperationKind};
 
@@ -119,7 +119,7 @@ fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
 }
 
 /// Whether what runs in the slot began after its volume had grown: it has mounted it then.
-fn has_mounted(life: &LifeView, since: UnixMs) -> bool {
+fn has_mounted(life: &InstanceView, since: UnixMs) -> bool {
     life.began.is_some_and(|began| began > since)
 }
 

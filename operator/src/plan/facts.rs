@@ -9,7 +9,7 @@ use super::step::{Failed, Step};
 use crate::desired::Desired;
 use crate::ids::{ClusterUuid, MemberId, Slot};
 use crate::observed::{
-    LifeState, LifeView, MemberView, MembershipView, NodeState, Observed, Role, Seen, Stamp,
+    InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Role, Seen, Stamp,
     VolumeView,
 };
 use crate::record::Operation;
@@ -163,7 +163,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    pub fn life(&self, slot: Slot) -> Option<&'a LifeView> {
+    pub fn life(&self, slot: Slot) -> Option<&'a InstanceView> {
         self.observed.slots.known()?.lives.get(&slot)
     }
 

@@ -75,31 +75,31 @@ pub enum Requeue {
     Idle,
 }
 
-/// Below which outcomes of earlier rules a rule is still asked.
+/// Below which outcomes of earlier rules a rule still runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Asked {
+enum RunWhen {
     /// Only when nothing is awaited.
-    WhenIdle,
+    Idle,
     /// Also while something is awaited.
-    WhileWaiting,
+    Waiting,
     /// Also when identities conflict.
     DespiteConflict,
 }
 
 struct Rule {
     name: &'static str,
-    asked: Asked,
+    run_when: RunWhen,
     decide: fn(&Facts, &mut Vec<Verdict>) -> Decision,
 }
 
 const fn rule(
     name: &'static str,
-    asked: Asked,
+    run_when: RunWhen,
     decide: fn(&Facts, &mut Vec<Verdict>) -> Decision,
 ) -> Rule {
     Rule {
         name,
-        asked,
+        run_when,
         decide,
     }
 }
@@ -110,36 +110,32 @@ const fn rule(
 /// (`slots`, `restart`) never waits for an operation: an operation that waits for a dead voter
 /// would otherwise wait for ever.
 const RULES: &[Rule] = &[
-    rule("deletion", Asked::WhenIdle, delete::decide),
-    rule("identity", Asked::WhenIdle, identity::decide),
-    rule("paused", Asked::WhenIdle, paused),
-    rule("marks", Asked::WhileWaiting, marks::decide),
-    rule("auth", Asked::WhileWaiting, auth::decide),
-    rule("recover", Asked::WhenIdle, recover::decide),
-    rule("operation", Asked::WhenIdle, operation::decide),
-    rule("requests", Asked::WhenIdle, requests::decide),
-    rule("certificates", Asked::WhileWaiting, certificates::decide),
-    rule("objects", Asked::WhileWaiting, objects::decide),
-    rule("bootstrap", Asked::WhenIdle, bootstrap::decide),
-    rule("slots", Asked::WhileWaiting, objects::raise_slots),
-    rule("leftovers", Asked::WhileWaiting, leftovers::decide),
-    rule("outdated", Asked::WhileWaiting, update::broken),
-    rule("claims", Asked::WhileWaiting, expand::ask),
-    rule("restart", Asked::DespiteConflict, restart::decide),
-    rule("replace", Asked::WhenIdle, replace::decide),
-    rule("promote", Asked::WhenIdle, scale_up::promote),
-    rule("hibernate", Asked::WhenIdle, hibernate::decide),
-    rule("scale-down", Asked::WhenIdle, scale_down::decide),
-    rule("scale-up", Asked::WhenIdle, scale_up::decide),
-    rule(
-        "scale-down",
-        Asked::WhenIdle,
-        scale_down::decide_out_of_range,
-    ),
-    rule("update", Asked::WhenIdle, update::decide),
-    rule("volumes", Asked::WhenIdle, expand::decide),
-    rule("settings", Asked::WhenIdle, settings::decide),
-    rule("transfer-leader", Asked::WhenIdle, requests::lead),
+    rule("deletion", RunWhen::Idle, delete::decide),
+    rule("identity", RunWhen::Idle, identity::decide),
+    rule("paused", RunWhen::Idle, paused),
+    rule("marks", RunWhen::Waiting, marks::decide),
+    rule("auth", RunWhen::Waiting, auth::decide),
+    rule("recover", RunWhen::Idle, recover::decide),
+    rule("operation", RunWhen::Idle, operation::decide),
+    rule("requests", RunWhen::Idle, requests::decide),
+    rule("certificates", RunWhen::Waiting, certificates::decide),
+    rule("objects", RunWhen::Waiting, objects::decide),
+    rule("bootstrap", RunWhen::Idle, bootstrap::decide),
+    rule("slots", RunWhen::Waiting, objects::raise_slots),
+    rule("leftovers", RunWhen::Waiting, leftovers::decide),
+    rule("outdated", RunWhen::Waiting, update::broken),
+    rule("claims", RunWhen::Waiting, expand::ask),
+    rule("restart", RunWhen::DespiteConflict, restart::decide),
+    rule("replace", RunWhen::Idle, replace::decide),
+    rule("promote", RunWhen::Idle, scale_up::promote),
+    rule("hibernate", RunWhen::Idle, hibernate::decide),
+    rule("scale-down", RunWhen::Idle, scale_down::decide),
+    rule("scale-up", RunWhen::Idle, scale_up::decide),
+    rule("scale-down", RunWhen::Idle, scale_down::decide_out_of_range),
+    rule("update", RunWhen::Idle, update::decide),
+    rule("volumes", RunWhen::Idle, expand::decide),
+    rule("settings", RunWhen::Idle, settings::decide),
+    rule("transfer-leader", RunWhen::Idle, requests::lead),
 ];
 
 /// Decides the next step. `failed` are the steps that failed in earlier passes of the same spec.
@@ -150,10 +146,10 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
     };
     let mut verdicts = Vec::new();
     let mut notes: Vec<Note> = Vec::new();
-    let mut asking = Asked::WhenIdle;
+    let mut asking = RunWhen::Idle;
     let mut decided = "idle";
     for rule in RULES {
-        if rule.asked < asking {
+        if rule.run_when < asking {
             continue;
         }
         let decision = match (rule.decide)(&facts, &mut verdicts) {
@@ -178,11 +174,11 @@ pub fn plan(desired: &Desired, observed: &Observed, failed: &[Failed]) -> Plan {
             Decision::Mention(note) => notes.push(note),
             Decision::Wait(note) => {
                 notes.push(note);
-                asking = asking.max(Asked::WhileWaiting);
+                asking = asking.max(RunWhen::Waiting);
             }
             Decision::Conflict(note) => {
                 notes.push(note);
-                asking = Asked::DespiteConflict;
+                asking = RunWhen::DespiteConflict;
             }
             Decision::Halt(note) => {
                 notes.push(note);
@@ -224,7 +220,7 @@ fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
     let note = note(Reason::StepFailed, text);
     if facts.observed.object.deleting || record.recovery.is_some() {
         Decision::Halt(note)
-    } else if record.is_bootstrapped() && rule.asked != Asked::WhenIdle {
+    } else if record.is_bootstrapped() && rule.run_when != RunWhen::Idle {
         Decision::Mention(note)
     } else {
         Decision::Wait(note)

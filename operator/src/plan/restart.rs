@@ -5,7 +5,7 @@
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::ids::Slot;
-use crate::observed::{Death, LifeState, LifeView, Seen};
+use crate::observed::{Death, InstanceView, LifeState, Seen};
 
 /// The pause before a slot that failed twice in a row is started again; doubles with each failure.
 const PAUSE_MS: i64 = 1_000;
@@ -36,7 +36,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     waiting.unwrap_or(Decision::Pass)
 }
 
-fn ended(life: &LifeView, death: &Death) -> Decision {
+fn ended(life: &InstanceView, death: &Death) -> Decision {
     let times = death.failures;
     Decision::Wait(note(
         Reason::CrashLooping,

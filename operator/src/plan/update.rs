@@ -9,7 +9,7 @@ use super::guard::{STOP, pass};
 use super::newcomer::label;
 use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, replace, unread};
 use crate::ids::{MemberId, Slot};
-use crate::observed::{LifeState, LifeView, Role};
+use crate::observed::{InstanceView, LifeState, Role};
 use crate::record::{Operation, OperationKind, Restart, TransferAttempt, Update};
 
 /// How long one attempt to move leadership may take.
@@ -49,7 +49,7 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     })
 }
 
-fn unproven_template(facts: &Facts, slot: Slot, runs: &LifeView) -> super::Note {
+fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::Note {
     let trouble = facts.life(slot).and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
     let message = format!(
@@ -77,7 +77,7 @@ fn rank(state: &LifeState) -> Option<u8> {
 
 /// The platform finds it ready, or the leader finds it healthy: either is enough not to touch it,
 /// because the leader has heard of nobody right after an election.
-fn serves(facts: &Facts, slot: Slot, life: &LifeView) -> bool {
+fn serves(facts: &Facts, slot: Slot, life: &InstanceView) -> bool {
     let healthy = facts
         .member_in(slot)
         .is_some_and(|id| facts.healthy.contains(&id));
@@ -85,7 +85,7 @@ fn serves(facts: &Facts, slot: Slot, life: &LifeView) -> bool {
 }
 
 /// Both find it so, and have for as long as the spec asks.
-fn is_settled(facts: &Facts, id: MemberId, life: &LifeView) -> bool {
+fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bool {
     let since = life.ready_since.unwrap_or(facts.observed.now);
     let long_enough =
         life.ready_since.is_none() || facts.observed.now >= since.plus(facts.desired.min_ready_ms);
@@ -93,7 +93,7 @@ fn is_settled(facts: &Facts, id: MemberId, life: &LifeView) -> bool {
 }
 
 /// The voters, by slot, with what runs there.
-fn voters<'a>(facts: &'a Facts) -> Vec<(Slot, MemberId, Option<&'a LifeView>)> {
+fn voters<'a>(facts: &'a Facts) -> Vec<(Slot, MemberId, Option<&'a InstanceView>)> {
     let members = facts
         .membership
         .into_iter()
@@ -116,7 +116,7 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let (true, Some(revision)) = (free && !facts.desired.manual_update, revision(facts)) else {
         return Decision::Pass;
     };
-    let due = |life: Option<&LifeView>| life.is_some_and(|life| life.outdated);
+    let due = |life: Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     if !voters(facts).iter().any(|(_, _, life)| due(*life)) {
         return Decision::Pass;
     }
@@ -170,7 +170,7 @@ pub(super) fn resume(
         );
     }
     let voters = voters(facts);
-    let due = |life: &Option<&LifeView>| life.is_some_and(|life| life.outdated);
+    let due = |life: &Option<&InstanceView>| life.is_some_and(|life| life.outdated);
     for (slot, id, life) in &voters {
         // Without its label a pod counts neither for clients nor for the disruption budget.
         let begun = life.is_some_and(|life| !life.outdated && life.state == LifeState::Running);
@@ -216,7 +216,7 @@ fn is_late(facts: &Facts, update: &Update) -> bool {
 fn stop(
     facts: &Facts,
     (operation, update): (&Operation, &Update),
-    (slot, id, life): (Slot, MemberId, &LifeView),
+    (slot, id, life): (Slot, MemberId, &InstanceView),
     verdicts: &mut Vec<Verdict>,
 ) -> Decision {
     if let Err(note) = pass(STOP, facts, id, verdicts) {
@@ -283,7 +283,12 @@ fn transfer(
 }
 
 /// Nothing else is stopped while a restarted member does not serve.
-fn waiting_for(facts: &Facts, update: &Update, slot: Slot, life: Option<&LifeView>) -> super::Note {
+fn waiting_for(
+    facts: &Facts,
+    update: &Update,
+    slot: Slot,
+    life: Option<&InstanceView>,
+) -> super::Note {
     let what = life.map_or_else(|| facts.pod(slot), |life| life.label.clone());
     let trouble = life.and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));

@@ -22,7 +22,7 @@ use crate::observed::{
     SettingsView, Shortage,
 };
 use crate::platform::auth::Declaration;
-use crate::platform::doors::{self, Connection, now};
+use crate::platform::io::{self, Connection, now};
 
 pub(super) type Client = AdminClient<Connection>;
 
@@ -139,7 +139,7 @@ impl<A: Addresses> Members<A> {
         if let Some(connection) = self.channels.get(&url) {
             return Ok(AdminClient::new(connection.clone()));
         }
-        let connection = doors::connect(&url, || self.channel(slot, &url))?;
+        let connection = io::connect(&url, || self.channel(slot, &url))?;
         self.channels.insert(url, connection.clone());
         Ok(AdminClient::new(connection))
     }
@@ -227,7 +227,7 @@ async fn limited<T>(
     limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match doors::within(limit, call).await {
+    match io::within(limit, call).await {
         Some(answer) => answer.map(Response::into_inner),
         None => Err(Status::deadline_exceeded(format!(
             "no answer within {limit:?}"

@@ -2,7 +2,7 @@
 
 mod auth;
 mod calls;
-pub(crate) mod doors;
+pub(crate) mod io;
 pub mod kubernetes;
 pub mod local;
 mod members;

@@ -8,7 +8,7 @@ use kube::Client;
 use kube::client::Body;
 use prometheus::IntCounterVec;
 
-use crate::platform::doors::now;
+use crate::platform::io::now;
 use crate::platform::kubernetes::Clock;
 
 /// What stands for the status when no answer came.

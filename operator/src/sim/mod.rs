@@ -8,8 +8,8 @@ pub mod controllers;
 use std::pin::Pin;
 
 pub use crate::plan::Requeue;
-pub use crate::platform::doors::Connection;
-pub use crate::platform::doors::simulated::{Doors, install};
+pub use crate::platform::io::Connection;
+pub use crate::platform::io::simulated::{Io, install};
 use crate::platform::kubernetes::Kubernetes;
 use crate::reconcile::{Memory, reconcile};
 use crate::validate::SettingsCheck;

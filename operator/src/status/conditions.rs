@@ -10,7 +10,7 @@ use super::{Inputs, evidence, quorum_state, room};
 use crate::certificates::Encryption;
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
-use crate::observed::{LifeState, LifeView, Observed, Pending, Seen};
+use crate::observed::{InstanceView, LifeState, Observed, Pending, Seen};
 use crate::plan::{Facts, Note, Reason, quorum};
 
 /// A pod that waits for its volume or its node this long has no trouble yet: every one does.
@@ -229,7 +229,7 @@ pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(&'static str, String)>
 
 /// Pods wait for a volume and a node when they begin; an image that cannot be fetched is trouble at
 /// once.
-fn is_young(life: &LifeView, now: UnixMs) -> bool {
+fn is_young(life: &InstanceView, now: UnixMs) -> bool {
     let is_usual = life.state != LifeState::Pending(Pending::Image);
     is_usual
         && life

@@ -11,7 +11,7 @@ use crate::ids::{
     ClusterId, ClusterUuid, DirectoryId, MemberId, ObjectUid, Slot, SlotUid, UnixMs, VolumeUid,
 };
 use crate::observed::{
-    Death, Entropy, Growth, LifeState, LifeView, LogEnd, MemberView, MembershipView, NodeState,
+    Death, Entropy, Growth, InstanceView, LifeState, LogEnd, MemberView, MembershipView, NodeState,
     NodeView, ObjectView, Observed, Refusing, Role, Seen, SettingsView, Shortage, SlotsView, Stamp,
     VolumeView,
 };
@@ -341,7 +341,7 @@ impl World {
         })
     }
 
-    fn life_view(&self, slot: Slot, life: &Life) -> LifeView {
+    fn life_view(&self, slot: Slot, life: &Life) -> InstanceView {
         let bad = self.bad.contains(&life.revision);
         let state = match life.dead.clone() {
             Some(death) => LifeState::Dead(death),
@@ -353,7 +353,7 @@ impl World {
             },
             None => LifeState::Running,
         };
-        LifeView {
+        InstanceView {
             uid: SlotUid(format!("p{}", life.uid)),
             ready: state == LifeState::Running && (self.group.is_none() || self.has_quorum()),
             state,

@@ -19,7 +19,7 @@ use quorate_base::env::{Clock, Environment, Rng};
 use quorate_kv::Reader;
 use quorate_member::metrics::Metrics;
 use quorate_member::transport::{Dialer, PeerPort};
-use quorate_member::{Handle, LifeError, Running};
+use quorate_member::{Handle, LifecycleError, Running};
 use quorate_member::{MemberStatus, Phase};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
@@ -184,7 +184,7 @@ impl Machine {
         program: &Program,
         process: Process,
         seed: u64,
-    ) -> Result<(), LifeError> {
+    ) -> Result<(), LifecycleError> {
         let (config, metrics) = (&program.config, Arc::new(Metrics::default()));
         let clock: Arc<dyn Clock> = self.clock.clone();
         let machine = Arc::clone(self);
@@ -205,7 +205,7 @@ impl Machine {
         if let Some(text) = &program.settings_file {
             settings
                 .take_file(text.as_bytes())
-                .map_err(LifeError::Failed)?;
+                .map_err(LifecycleError::Failed)?;
         }
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
@@ -237,7 +237,7 @@ impl Machine {
     }
 
     /// A node ends by itself only for a reason that lies outside of it.
-    fn exited(&self, ended: Result<(), LifeError>, had_disk_error: bool) {
+    fn exited(&self, ended: Result<(), LifecycleError>, had_disk_error: bool) {
         self.end();
         let Err(error) = ended else {
             return self.note("has stopped");

@@ -11,7 +11,7 @@ use quorate_base::env::sim::Tape;
 use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::{Event, Revision};
 use quorate_node::client::Terms;
-use quorate_node::sim::{News, Watch, WatchResponse};
+use quorate_node::sim::{Watch, WatchPayload, WatchResponse};
 use quorate_raft::mark;
 use std::sync::Arc;
 use std::time::Duration;
@@ -122,13 +122,13 @@ fn session(
 /// `None` when the member has had no room for a watcher.
 fn note(response: &WatchResponse, watchers: &mut [Watched]) -> Option<()> {
     let heard = match &response.news {
-        News::Created => Heard::Created(response.revision.0),
-        News::Progress => Heard::Progress(response.revision.0),
-        News::Compacted(first) => Heard::Compacted(first.0),
-        News::Events { events, .. } => {
+        WatchPayload::Created => Heard::Created(response.revision.0),
+        WatchPayload::Progress => Heard::Progress(response.revision.0),
+        WatchPayload::Compacted(first) => Heard::Compacted(first.0),
+        WatchPayload::Events { events, .. } => {
             Heard::Events(events.iter().map(|it| change(&it.event)).collect())
         }
-        News::Rejected(_) | News::Canceled => return None,
+        WatchPayload::Rejected(_) | WatchPayload::Canceled => return None,
     };
     for (id, watched) in (0..).zip(watchers) {
         let is_open = !matches!(watched.heard.last(), None | Some(Heard::Compacted(_)));

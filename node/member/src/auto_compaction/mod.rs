@@ -1,6 +1,6 @@
 //! Automatic compaction: the leader forgets old revisions, by time or by number, as etcd does.
 //!
-//! [`schedule`] decides; this file looks at the replica, proposes what was decided, like any
+//! [`schedule`] decides; this file looks at the member, proposes what was decided, like any
 //! client, and waits. The settings may change at any time and take effect at once.
 //! Assumes nothing about who leads. Must not know: the log, the network, where settings come from.
 

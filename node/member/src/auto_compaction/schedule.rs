@@ -3,7 +3,7 @@
 //! PURE. Every member samples its own revision, so that a new leader goes on where the last one
 //! was; only the leader compacts. Samples are facts, "at this time the store was at this revision",
 //! and stay true whatever the settings become.
-//! Must not know: clocks, the replica, how a compaction is proposed.
+//! Must not know: clocks, the member, how a compaction is proposed.
 //! Caveat: samples are not durable. After a restart nothing is compacted until one is old enough.
 
 use crate::config::AutoCompaction;

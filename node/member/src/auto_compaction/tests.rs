@@ -1,4 +1,4 @@
-//! The compactor in front of a replica of one.
+//! The compactor in front of a member of one.
 
 use super::*;
 use crate::testing::solo::Solo;

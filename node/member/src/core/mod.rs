@@ -11,7 +11,6 @@ mod announcing;
 mod apply;
 mod backlog;
 mod batching;
-mod belief;
 mod calls;
 mod changes;
 mod comparison;
@@ -24,6 +23,7 @@ mod leadership;
 mod lease_timers;
 mod leases;
 mod membership;
+mod message_filter;
 mod output;
 mod proposals;
 mod reads;
@@ -48,7 +48,7 @@ use crate::core::verdict::{Said, Verdict};
 use crate::ids;
 use crate::peer::PeerMessage;
 use crate::types::RequestError;
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Member};
 use quorate_raft::{
     EntryId, Envelope, LogIndex, MemberId, Message, Node, Output, PersistId, ReadError, RoleKind,
@@ -73,7 +73,7 @@ pub struct CoreConfig {
     pub directory_id: [u8; 16],
     pub incarnation: u64,
     /// The same as peers are told of it.
-    pub life: OwnLife,
+    pub life: OwnIncarnation,
     pub epoch: u64,
     /// Name and client URLs to publish.
     pub name: String,

@@ -4,14 +4,14 @@
 //! Peers may lie, and without TLS anybody may pass for one at an address that somebody has put into
 //! the membership. So nothing durable follows from the word of a minority, nor does a minority end
 //! the service. Two things need no majority: a seal proves by itself that a later start of this
-//! directory was seen ([`OwnLife`]), and the log tells a member of its own removal.
+//! directory was seen ([`OwnIncarnation`]), and the log tells a member of its own removal.
 //!
 //! A directory that is unknown to some may be a new one under an old ID, which has forgotten what
 //! its member promised (N9). Until a majority of the others has accepted it, the member neither
 //! speaks to its peers nor listens: for them it is cut off, which Raft is made for.
 //! Must not know: how the others are asked.
 //!
-//! [`OwnLife`]: quorate_base::incarnation::OwnLife
+//! [`OwnIncarnation`]: quorate_base::incarnation::OwnIncarnation
 
 use crate::core::Core;
 use crate::core::verdict::{Said, Verdict, judge};

@@ -1,4 +1,4 @@
-//! Where the replica stands, as values for callers: status, membership, peers.
+//! Where the member stands, as values for callers: status, membership, peers.
 //!
 //! Members are shown as applied, so the index that a caller hands back with a change is that of the
 //! entry that brought them: who has not seen a later membership must not change it. Reads only;

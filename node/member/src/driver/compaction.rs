@@ -38,7 +38,7 @@ pub fn start(
             Ok(Pruned::Waiting) => WAITING,
             Ok(Pruned::Idle) => IDLE,
             Err(error) if error.is_fatal() => {
-                // The replica has gone when it is torn down.
+                // The member has gone when it is torn down.
                 let _ = inbox.push_always(Event::Failed(format!("compaction: {error}")));
                 return None;
             }

@@ -19,7 +19,7 @@ impl Driver {
         let mut since_ns = began_ns;
         let mut on_applied = |kind, done| {
             if done && kind == OpKind::LeaseGrant {
-                self.metrics.replica.leases_granted.inc();
+                self.metrics.member.leases_granted.inc();
             }
             let now_ns = clock.monotonic_ns();
             if let Some(op) = counted_as(kind) {
@@ -33,7 +33,7 @@ impl Driver {
         let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
         if took_ms > self.core.config().slow_apply_ms {
             tracing::warn!(took_ms, "applying took long; see --warning-apply-duration");
-            self.metrics.replica.slow_apply.inc();
+            self.metrics.member.slow_apply.inc();
         }
         Ok(more)
     }
@@ -53,35 +53,35 @@ impl Driver {
 
     /// What one turn has done, for the metrics.
     pub(super) fn count(&mut self, began_ns: u64) {
-        let replica = &self.metrics.replica;
+        let member = &self.metrics.member;
         let turn_ns = self.shared.clock.monotonic_ns().saturating_sub(began_ns);
-        replica.turn_seconds.observe(seconds(turn_ns));
+        member.turn_seconds.observe(seconds(turn_ns));
         let counts = self.core.take_counts();
         let pending = counts.proposals_pending as u64;
-        replica.proposals_pending.set(as_gauge(pending));
+        member.proposals_pending.set(as_gauge(pending));
         if counts.applied > 0 {
-            replica.leases_revoked.inc_by(counts.leases_ended);
-            replica.apply_batch.observe(counts.applied as f64);
+            member.leases_revoked.inc_by(counts.leases_ended);
+            member.apply_batch.observe(counts.applied as f64);
         }
         if counts.proposed > 0 {
-            replica.propose_batch.observe(counts.proposed as f64);
+            member.propose_batch.observe(counts.proposed as f64);
         }
         if counts.reads > 0 {
-            replica.read_batch.observe(counts.reads as f64);
+            member.read_batch.observe(counts.reads as f64);
         }
-        replica.leases_expired.inc_by(counts.leases_expired);
-        replica.proposals_failed.inc_by(counts.proposals_failed);
-        replica.read_indexes_failed.inc_by(counts.reads_dropped);
-        replica.slow_read_indexes.inc_by(counts.slow_reads);
-        replica.learner_promote_successes.inc_by(counts.promoted);
+        member.leases_expired.inc_by(counts.leases_expired);
+        member.proposals_failed.inc_by(counts.proposals_failed);
+        member.read_indexes_failed.inc_by(counts.reads_dropped);
+        member.slow_read_indexes.inc_by(counts.slow_reads);
+        member.learner_promote_successes.inc_by(counts.promoted);
         for why in counts.promotes_refused {
-            let refused = &replica.learner_promote_failures;
+            let refused = &member.learner_promote_failures;
             refused.with_label_values(&[why]).inc();
         }
-        replica.campaigns.inc_by(counts.campaigns);
-        replica.messages_sent.inc_by(counts.sent);
-        replica.messages_received.inc_by(counts.received);
-        replica.messages_dropped.inc_by(counts.dropped);
+        member.campaigns.inc_by(counts.campaigns);
+        member.messages_sent.inc_by(counts.sent);
+        member.messages_received.inc_by(counts.received);
+        member.messages_dropped.inc_by(counts.dropped);
         let storage = &self.metrics.storage;
         storage.history_damaged.set(counts.history_damaged.into());
         storage.history_replaced.inc_by(counts.history_replaced);

@@ -1,6 +1,6 @@
 //! The thread that owns the log on disk: takes all that is queued, writes once, syncs once.
 //!
-//! While a sync runs, whatever the replica asks for next gathers in the queue and shares the next
+//! While a sync runs, whatever the member asks for next gathers in the queue and shares the next
 //! one. Any error ends the process (W6): there is no way to go on from an unknown log.
 //! Must not know: Raft, who waits for the completion.
 
@@ -50,11 +50,11 @@ pub enum DiskJob {
     Stop,
 }
 
-/// The replica's end of the disk thread.
+/// The member's end of the disk thread.
 pub struct DiskThread {
     queue: Inbox<DiskJob>,
     submitted: PersistId,
-    /// Since when something handed over has not become durable, in the replica's time.
+    /// Since when something handed over has not become durable, in the member's time.
     waiting_since_ms: Option<u64>,
     /// Whether that is for want of room on the disk.
     lacks_room: Arc<AtomicBool>,
@@ -88,7 +88,7 @@ impl DiskThread {
         Ok(disk)
     }
 
-    /// The replica's end, and the owner of the log, who carries out what is asked for when told to.
+    /// The member's end, and the owner of the log, who carries out what is asked for when told to.
     pub fn without_thread(
         wal: Wal,
         completions: Arc<Turns>,
@@ -180,7 +180,7 @@ impl Drop for Owner {
         drop(self.queue.close());
         if std::thread::panicking() {
             let reason = "the disk thread has panicked; start the member again".to_owned();
-            // The replica has gone when it is torn down.
+            // The member has gone when it is torn down.
             let _ = self.completions.inbox.push_always(Event::Failed(reason));
         }
     }
@@ -223,7 +223,7 @@ impl Owner {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => {
-                    // The replica has gone when it is torn down.
+                    // The member has gone when it is torn down.
                     let reason = format!("write-ahead log: {error}");
                     let _ = self.completions.inbox.push_always(Event::Failed(reason));
                     return;
@@ -297,7 +297,7 @@ impl Owner {
         let written_ns = self.clock.monotonic_ns();
         self.wal.sync()?;
         let synced_ns = self.clock.monotonic_ns();
-        // Answers wait for this; the bookkeeping does not. The replica has gone when it is torn
+        // Answers wait for this; the bookkeeping does not. The member has gone when it is torn
         // down; what is durable stays so.
         let _ = self.completions.bring(Event::Persisted(last), usize::MAX);
         let seconds = |from: u64, to: u64| Duration::from_nanos(to - from).as_secs_f64();
@@ -320,7 +320,7 @@ impl Owner {
 
     /// No room for a segment is no reason to lose what was promised: nothing was written, and the
     /// same is tried again until there is room. Meanwhile nothing is acknowledged, and the
-    /// watchdog of the replica sees the stall, hands leadership over, and lets the member be: one
+    /// watchdog of the member sees the stall, hands leadership over, and lets the member be: one
     /// that ended would find as little room at its next start.
     fn with_room(
         &mut self,

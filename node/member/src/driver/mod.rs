@@ -106,9 +106,9 @@ pub struct Driver {
     stopping: Option<Stopping>,
     published: Option<MemberStatus>,
     runner: Runner,
-    /// Empty between two turns, unless a guest has left something in it to the owner.
+    /// Empty between two turns, unless an inline turn has left something in it to the owner.
     batch: Vec<Event>,
-    /// A guest has left the end of the repair to the owner.
+    /// An inline turn has left the end of the repair to the owner.
     repair_ends: bool,
 }
 
@@ -125,7 +125,7 @@ impl Driver {
         let now_ns = shared.clock.monotonic_ns();
         // Below the shortest time that is given to anybody.
         let gap_ns_max = core.config().election_ms * 1_000_000 / 2;
-        let apply_times = metrics.replica.apply_times();
+        let apply_times = metrics.member.apply_times();
         Self {
             core,
             apply_times,
@@ -215,7 +215,7 @@ impl Driver {
         self.core.set_now_us(now_ns / 1000);
         self.core.set_unix_ms(self.shared.clock.unix_ms());
         if !batch.is_empty() {
-            self.metrics.replica.inbox_batch.observe(batch.len() as f64);
+            self.metrics.member.inbox_batch.observe(batch.len() as f64);
         }
         for event in batch.drain(..) {
             self.take(event)?;
@@ -273,7 +273,7 @@ impl Driver {
         let late = (now_ns - self.next_tick_ns) / self.tick_ns;
         // Heartbeats leave with ticks.
         if late >= HEARTBEAT_LATE_TICKS && self.core.leads() {
-            self.metrics.replica.heartbeat_send_failures.inc();
+            self.metrics.member.heartbeat_send_failures.inc();
         }
         for _ in 0..=late.min(TICKS_LATE_MAX) {
             self.core.tick();
@@ -363,7 +363,7 @@ impl Driver {
         if let Some(up_to) = release {
             self.disk.push(DiskJob::Release(up_to));
         }
-        if repaired && self.runner == Runner::Guest {
+        if repaired && self.runner == Runner::Inline {
             self.repair_ends = true;
         } else if repaired {
             self.end_repair()?;
@@ -392,7 +392,7 @@ impl Driver {
             && before.leader != status.leader
             && status.leader != 0
         {
-            self.metrics.replica.leader_changes.inc();
+            self.metrics.member.leader_changes.inc();
         }
         if self.published.as_ref() != Some(&status) {
             self.shared.status.store(Arc::new(status.clone()));
@@ -437,12 +437,12 @@ impl Turning for Driver {
     fn run_turn(&mut self, runner: Runner) -> Result<Duration, Ended> {
         self.runner = runner;
         let was_left = self.repair_ends || !self.batch.is_empty();
-        if runner == Runner::Guest && was_left {
+        if runner == Runner::Inline && was_left {
             return Ok(Duration::ZERO);
         }
         let mut batch = std::mem::take(&mut self.batch);
         self.shared.turns.inbox.drain(&mut batch);
-        if runner == Runner::Guest && batch.iter().any(Event::waits_for_others) {
+        if runner == Runner::Inline && batch.iter().any(Event::waits_for_others) {
             self.batch = batch;
             return Ok(Duration::ZERO);
         }

@@ -3,7 +3,7 @@
 //! A process can be stopped for minutes without noticing: by a signal, with its cgroup, with its
 //! machine. The clock goes on, and so whoever compares two readings of it blames the pause on
 //! others: on the disk, which could not report its sync, or on peers that were stopped as well.
-//! Everything that the replica waits for is measured in this time instead.
+//! Everything that the member waits for is measured in this time instead.
 //! Must not know: what is waited for.
 
 /// A clock that stands still while the process does.

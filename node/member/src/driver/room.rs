@@ -1,4 +1,4 @@
-//! How many bytes of peers' messages may wait for the replica: a member that is busy for seconds,
+//! How many bytes of peers' messages may wait for the member: a member that is busy for seconds,
 //! with a snapshot or a slow disk, must not gather everything that its peers say meanwhile.
 //!
 //! Must not know: what the messages say.

@@ -1,4 +1,4 @@
-//! What transport's threads tell the replica: messages, connections, and who may connect at all.
+//! What transport's threads tell the member: messages, connections, and who may connect at all.
 //!
 //! What a peer wants proposed is checked here, on the connection's own thread: the log must hold
 //! nothing that the members cannot apply. Must not know: what Raft's messages mean.
@@ -15,7 +15,7 @@ use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage};
 use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
 use quorate_base::env::Disk;
 use quorate_base::env::locks::Mutex;
-use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use quorate_kv::{self as kv, Inadmissible};
 use quorate_raft::{MemberId, mark};
 use quorate_storage::{PeerDecision, PeerRefusal, PeersSeen};
@@ -26,7 +26,7 @@ use std::time::Duration;
 /// How often it is said that a peer sends what cannot be proposed.
 const COMPLAINT_MS: u64 = 1000;
 
-/// The replica, as transport sees it.
+/// The member, as transport sees it.
 pub struct PeerSink {
     shared: Arc<Shared>,
     metrics: Arc<Metrics>,
@@ -35,7 +35,7 @@ pub struct PeerSink {
     room: Room,
     seen: Arc<Mutex<PeersSeen>>,
     /// The last life of each peer that was refused: reported once, not at every attempt.
-    reported: Mutex<BTreeMap<u64, PeerLife>>,
+    reported: Mutex<BTreeMap<u64, PeerIncarnation>>,
     /// When it was last said that a peer sends what cannot be proposed, ms.
     complained: Mutex<BTreeMap<u64, u64>>,
     disk: Arc<dyn Disk>,
@@ -63,7 +63,7 @@ impl PeerSink {
     fn push(&self, event: Event) {
         // Raft repeats what is dropped here.
         if self.shared.turns.inbox.push(event, INBOX_MAX).is_err() {
-            self.metrics.replica.messages_dropped.inc();
+            self.metrics.member.messages_dropped.inc();
         }
     }
 
@@ -138,7 +138,7 @@ impl PeerSink {
         &self,
         seen: &mut PeersSeen,
         peer: u64,
-        life: PeerLife,
+        life: PeerIncarnation,
         known: bool,
     ) -> Result<PeerDecision, quorate_storage::Error> {
         if seen.is_full()
@@ -166,7 +166,7 @@ impl Sink for PeerSink {
         }
         let Some(held) = self.room.take(messages.len(), bytes) else {
             let dropped = messages.len() as u64;
-            self.metrics.replica.messages_dropped.inc_by(dropped);
+            self.metrics.member.messages_dropped.inc_by(dropped);
             return;
         };
         let event = Event::Messages {
@@ -175,7 +175,7 @@ impl Sink for PeerSink {
             held,
         };
         if self.shared.turns.bring(event, INBOX_MAX).is_err() {
-            self.metrics.replica.messages_dropped.inc();
+            self.metrics.member.messages_dropped.inc();
         }
     }
 
@@ -189,7 +189,7 @@ impl Sink for PeerSink {
         &self,
         local: u64,
         peer: u64,
-        life: PeerLife,
+        life: PeerIncarnation,
         known: bool,
     ) -> Result<(), HelloRefusal> {
         let reader = self.shared.reader.load();

@@ -166,7 +166,7 @@ impl Driver {
 
     /// Has a thread put the received state in the place of ours, or leave ours when that fails.
     fn exchange_state(&mut self, snapshot: ReceivedSnapshot) -> Result<Exchange, Ended> {
-        let in_progress = InProgress::begin(&self.metrics.replica.snapshot_apply_in_progress);
+        let in_progress = InProgress::begin(&self.metrics.member.snapshot_apply_in_progress);
         let before = self.core.applied();
         self.background.clear();
         // Its links go with the old state: who sends it fails, and nobody else begins to.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// Turns that a guest runs in a row. When still more has arrived, the member's own thread goes on.
-const GUEST_TURNS_MAX: usize = 4;
+const INLINE_TURNS_MAX: usize = 4;
 
 /// Who runs a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Runner {
     Owner,
     /// A thread with other work: it syncs the log, reads a socket or serves clients, and may wait
     /// for nobody.
-    Guest,
+    Inline,
 }
 
 /// What has turns.
@@ -105,7 +105,7 @@ impl Turns {
     /// Takes an event from a thread that can run a turn, and has it run what follows.
     pub fn bring(&self, event: Event, len_max: usize) -> Result<(), Refused> {
         self.inbox.leave(event, len_max, Urgency::Now)?;
-        self.run_as_guest();
+        self.run_inline();
         Ok(())
     }
 
@@ -133,13 +133,13 @@ impl Turns {
         let here = Here::begin(&self, &requested);
         loop {
             requested.notified().await;
-            here.0.run_as_guest();
+            here.0.run_inline();
         }
     }
 
     /// Runs turns while there is news, unless somebody else does.
-    fn run_as_guest(&self) {
-        for _ in 0..GUEST_TURNS_MAX {
+    fn run_inline(&self) {
+        for _ in 0..INLINE_TURNS_MAX {
             if !self.inbox.has_news() {
                 return;
             }
@@ -149,7 +149,7 @@ impl Turns {
             };
             let is_for_owner = match running.as_mut() {
                 None => true,
-                Some(running) => match running.turn(Runner::Guest) {
+                Some(running) => match running.turn(Runner::Inline) {
                     Ok(rest) => rest.is_zero(),
                     Err(ended) => {
                         running.ended = Some(ended);
@@ -254,10 +254,10 @@ mod tests {
     fn who_brings_news_runs_the_turn_and_the_owner_sleeps_on() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
-            Runner::Guest => Err(Ended::Stopped),
+            Runner::Inline => Err(Ended::Stopped),
         });
         turns.bring(news(), 1).unwrap();
-        assert_eq!(hears.recv(), Ok((Runner::Guest, 1)));
+        assert_eq!(hears.recv(), Ok((Runner::Inline, 1)));
         // What the guest has found out is the owner's to tell.
         assert!(matches!(owner.join().unwrap(), Ended::Stopped));
     }
@@ -265,12 +265,12 @@ mod tests {
     #[test]
     fn what_a_guest_may_not_do_the_owner_does_at_once() {
         let (turns, hears, owner) = running(|runner, events| match (runner, events) {
-            (Runner::Guest, _) => Ok(Duration::ZERO),
+            (Runner::Inline, _) => Ok(Duration::ZERO),
             (Runner::Owner, 0) => Ok(LONG),
             (Runner::Owner, _) => Err(Ended::Stopped),
         });
         turns.bring(news(), 1).unwrap();
-        assert_eq!(hears.recv(), Ok((Runner::Guest, 1)));
+        assert_eq!(hears.recv(), Ok((Runner::Inline, 1)));
         assert_eq!(hears.recv(), Ok((Runner::Owner, 0)));
         turns.inbox.push_always(news()).unwrap();
         assert_eq!(hears.recv(), Ok((Runner::Owner, 1)));
@@ -297,7 +297,7 @@ mod tests {
     fn one_turn_serves_all_requests_of_the_tasks_that_are_ready() {
         let (turns, hears, owner) = running(|runner, _| match runner {
             Runner::Owner => Ok(LONG),
-            Runner::Guest => Err(Ended::Stopped),
+            Runner::Inline => Err(Ended::Stopped),
         });
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
@@ -311,7 +311,7 @@ mod tests {
             tokio::task::yield_now().await;
             seen_to.abort();
         });
-        assert_eq!(hears.recv(), Ok((Runner::Guest, 3)));
+        assert_eq!(hears.recv(), Ok((Runner::Inline, 3)));
         assert!(matches!(owner.join().unwrap(), Ended::Stopped));
     }
 }

@@ -75,7 +75,7 @@ pub enum MemberChange {
     },
 }
 
-/// Why a [`MemberChange`] was refused; mirrors the replica's admin errors that a leader can give.
+/// Why a [`MemberChange`] was refused; mirrors the member's admin errors that a leader can give.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallRefusal {
     NotLeader,

@@ -27,7 +27,7 @@ struct Slot {
     dir: PathBuf,
     address: SocketAddr,
     config: NodeConfig,
-    replica: Option<Running>,
+    member: Option<Running>,
     gate: Arc<Gate>,
     metrics: Arc<Metrics>,
 }
@@ -119,7 +119,7 @@ impl TestCluster {
             dir,
             address,
             config,
-            replica: None,
+            member: None,
             gate: Arc::default(),
             metrics: Arc::default(),
         });
@@ -159,7 +159,7 @@ impl TestCluster {
                 dir,
                 address: addresses[slot],
                 config,
-                replica: None,
+                member: None,
                 gate: Arc::default(),
                 metrics: Arc::default(),
             }
@@ -181,7 +181,7 @@ impl TestCluster {
         cluster
     }
 
-    fn launch(&mut self, slot: usize, listener: Box<dyn Listener>) -> Result<(), LifeError> {
+    fn launch(&mut self, slot: usize, listener: Box<dyn Listener>) -> Result<(), LifecycleError> {
         let slot = &mut self.slots[slot];
         let metrics = Arc::new(Metrics::default());
         slot.metrics = Arc::clone(&metrics);
@@ -190,8 +190,8 @@ impl TestCluster {
             listeners: vec![listener],
             dialer: Dialer::real(None),
         };
-        let replica = Running::start(&slot.config, doors, peers, metrics)?;
-        slot.replica = Some(replica);
+        let member = Running::start(&slot.config, doors, peers, metrics)?;
+        slot.member = Some(member);
         Ok(())
     }
 
@@ -211,10 +211,10 @@ impl TestCluster {
     }
 
     /// Starts a member that must refuse to run.
-    pub(super) fn start_and_fail(&mut self, slot: usize) -> LifeError {
+    pub(super) fn start_and_fail(&mut self, slot: usize) -> LifecycleError {
         self.start(slot);
-        let mut replica = self.slots[slot].replica.take().unwrap();
-        self.block_on(replica.ended()).unwrap_err()
+        let mut member = self.slots[slot].member.take().unwrap();
+        self.block_on(member.ended()).unwrap_err()
     }
 
     /// What a member counts.
@@ -241,13 +241,13 @@ impl TestCluster {
     }
 
     /// Waits until a member has ended by itself, and says why.
-    pub(super) fn ended(&mut self, slot: usize) -> LifeError {
-        let mut replica = self.slots[slot].replica.take().unwrap();
-        self.block_on(replica.ended()).unwrap_err()
+    pub(super) fn ended(&mut self, slot: usize) -> LifecycleError {
+        let mut member = self.slots[slot].member.take().unwrap();
+        self.block_on(member.ended()).unwrap_err()
     }
 
     /// Opens a directory that is in use.
-    pub(super) fn open_again(&self, slot: usize) -> LifeError {
+    pub(super) fn open_again(&self, slot: usize) -> LifecycleError {
         let config = &self.slots[slot].config;
         let dir = &self.slots[slot].dir;
         let doors = doors(dir, &Arc::default());
@@ -256,20 +256,20 @@ impl TestCluster {
             dialer: Dialer::real(None),
         };
         match Running::start(config, doors, peers, Arc::new(Metrics::default())) {
-            Ok(_) => panic!("a second replica runs on {}", dir.display()),
+            Ok(_) => panic!("a second member runs on {}", dir.display()),
             Err(error) => error,
         }
     }
 
     /// Ends a member without a word to anybody.
     pub(super) fn kill(&mut self, slot: usize) {
-        self.slots[slot].replica = None;
+        self.slots[slot].member = None;
     }
 
     /// Stops a member in good order.
     pub(super) fn stop(&mut self, slot: usize) {
-        let replica = self.slots[slot].replica.take().unwrap();
-        self.block_on(replica.stop());
+        let member = self.slots[slot].member.take().unwrap();
+        self.block_on(member.stop());
     }
 
     pub(super) fn wipe(&self, slot: usize) {
@@ -296,7 +296,7 @@ impl TestCluster {
     }
 
     pub(super) fn handle(&self, slot: usize) -> Handle {
-        self.slots[slot].replica.as_ref().unwrap().handle()
+        self.slots[slot].member.as_ref().unwrap().handle()
     }
 
     pub(super) fn id(&self, slot: usize) -> u64 {
@@ -338,8 +338,8 @@ impl TestCluster {
     }
 
     fn statuses(&self) -> Vec<Arc<MemberStatus>> {
-        let running = self.slots.iter().filter_map(|slot| slot.replica.as_ref());
-        running.map(|replica| replica.handle().status()).collect()
+        let running = self.slots.iter().filter_map(|slot| slot.member.as_ref());
+        running.map(|member| member.handle().status()).collect()
     }
 
     /// Waits until a member is in a phase.
@@ -371,7 +371,7 @@ impl TestCluster {
         };
         self.wait_for("a leader", || leader().is_some());
         let id = leader();
-        let of = |slot: &Slot| slot.replica.as_ref().map(|r| r.handle().status().member_id);
+        let of = |slot: &Slot| slot.member.as_ref().map(|r| r.handle().status().member_id);
         self.slots
             .iter()
             .position(|slot| of(slot) == id && id.is_some())

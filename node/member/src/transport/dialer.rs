@@ -12,7 +12,7 @@ use crate::tls::Port;
 use quorate_api::tls::HandshakeFailure;
 use quorate_base::env::real::RealNetwork;
 use quorate_base::env::{Network, Socket};
-use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const _: () = assert!(SNAPSHOT_SILENCE_MAX.as_secs() > HANDSHAKE_TIMEOUT.as_secs
 /// Longest list of members that another one may tell.
 const MEMBERSHIP_BYTES_MAX: usize = 16 << 20;
 
-const NOBODY: PeerLife = PeerLife {
+const NOBODY: PeerIncarnation = PeerIncarnation {
     directory: [0; 16],
     start: PeerStart {
         incarnation: 0,

@@ -7,7 +7,7 @@ use super::message::number;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use crate::peer::HelloRefusal;
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
-use quorate_base::incarnation::{PeerLife, PeerStart};
+use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 
 /// Raised when frames change their meaning; both sides must agree.
 pub const PROTOCOL_VERSION: u32 = 4;
@@ -54,7 +54,7 @@ pub struct Hello {
     pub to: u64,
     /// Which life of which data directory calls (W7), in the words that only the two know. With
     /// [`Purpose::Confirm`]: the life that has called here under the name of `to`.
-    pub life: PeerLife,
+    pub life: PeerIncarnation,
     /// The last start of `to` that the caller has seen: an older copy learns from it what it is,
     /// even if it knows nobody whom it could ask.
     pub seen: Option<PeerStart>,
@@ -73,7 +73,7 @@ pub struct HelloReply {
     /// Which life of its cluster it belongs to; 0 while unjoined.
     pub epoch: u64,
     /// Which life of which data directory answers; told to nobody who is refused.
-    pub life: Option<PeerLife>,
+    pub life: Option<PeerIncarnation>,
 }
 
 codec! {

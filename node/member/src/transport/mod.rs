@@ -4,11 +4,11 @@
 //! Every connection begins with a hello that names cluster, both members, and which life of its
 //! data directory the caller is (W7); strangers, stale copies and removed members are refused
 //! before their first message, and are told nothing that would help them to come back as somebody
-//! else. Nothing here ever blocks the replica.
+//! else. Nothing here ever blocks the member.
 //! Must not know: Raft's rules, storage, who leads.
 
 use crate::peer::{HelloRefusal, PeerMessage};
-use quorate_base::incarnation::{OwnLife, PeerLife, PeerStart};
+use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation, PeerStart};
 mod address;
 mod dialer;
 mod frame;
@@ -47,7 +47,7 @@ pub struct Local {
     /// Which life of it: members of another one are strangers.
     pub epoch: u64,
     pub member: u64,
-    pub life: OwnLife,
+    pub life: OwnIncarnation,
     pub peer_urls: Vec<String>,
     /// Where members were reached when this one joined: whom to ask while none is known.
     pub seeds: Vec<String>,
@@ -86,8 +86,13 @@ pub trait Sink: Send + Sync {
     ///
     /// # Errors
     /// Why not; [`HelloRefusal::Unconfirmed`] for a peer that was never seen and is not known.
-    fn admit(&self, local: u64, peer: u64, life: PeerLife, known: bool)
-    -> Result<(), HelloRefusal>;
+    fn admit(
+        &self,
+        local: u64,
+        peer: u64,
+        life: PeerIncarnation,
+        known: bool,
+    ) -> Result<(), HelloRefusal>;
     fn seen(&self, peer: u64) -> Option<PeerStart>;
     /// Whether a peer leads, as far as is known here.
     fn leads(&self, peer: u64) -> bool;

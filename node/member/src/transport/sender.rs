@@ -1,8 +1,8 @@
 //! The outgoing half of a peer: one connection that we dial, and a bounded backlog.
 //!
-//! The owner of the replica writes straight into the socket when that would not block; whatever
+//! The owner of the member writes straight into the socket when that would not block; whatever
 //! does not fit waits in the backlog for the link's own thread, which also dials. A backlog beyond
-//! its bound costs the connection, never the replica's time: Raft repeats what matters.
+//! its bound costs the connection, never the member's time: Raft repeats what matters.
 //! With TLS everything goes through the backlog: the link's own thread encrypts.
 //! Assumes that a chunk holds whole frames. Must not know: what the frames say.
 
@@ -16,7 +16,7 @@ use crate::tls::Side;
 use quorate_base::env::Socket;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
-use quorate_base::incarnation::PeerLife;
+use quorate_base::incarnation::PeerIncarnation;
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::net::{IpAddr, Shutdown};
@@ -40,9 +40,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 struct State {
     urls: Vec<String>,
     stream: Option<Arc<dyn Socket>>,
-    life: Option<PeerLife>,
+    life: Option<PeerIncarnation>,
     /// Where the peer has called from and in which life, until that has been tried.
-    caller: Option<(IpAddr, PeerLife)>,
+    caller: Option<(IpAddr, PeerIncarnation)>,
     /// Bytes must be encrypted, which the link's thread does.
     secure: bool,
     backlog: VecDeque<Vec<u8>>,
@@ -126,7 +126,7 @@ impl Link {
     /// The peer has called us from `from`, in this life. A connection to an earlier life leads to a
     /// process that is gone, even if the network never says so; and where the peer is now, it
     /// knows before the resolver does.
-    pub(super) fn called(&self, from: IpAddr, life: PeerLife) {
+    pub(super) fn called(&self, from: IpAddr, life: PeerIncarnation) {
         let mut state = self.state.lock();
         if state.stream.is_none() {
             state.caller = Some((from, life));
@@ -251,7 +251,7 @@ impl Link {
         &self,
         urls: &[String],
         caller: Option<IpAddr>,
-    ) -> Result<(PeerStream, PeerLife), ConnectError> {
+    ) -> Result<(PeerStream, PeerIncarnation), ConnectError> {
         let stream = self.local.dialer.dial(urls, caller)?;
         let hello = Hello {
             seen: self.sink.seen(self.peer),
@@ -275,7 +275,7 @@ impl Link {
     }
 
     /// Writes the backlog whenever there is one, until the connection is lost.
-    fn serve(&self, stream: &PeerStream, life: PeerLife) {
+    fn serve(&self, stream: &PeerStream, life: PeerIncarnation) {
         let mut state = self.state.lock();
         let called_since = state.caller.is_some_and(|(_, called)| called != life);
         if state.closed || called_since {

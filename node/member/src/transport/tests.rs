@@ -37,7 +37,7 @@ struct Recorded {
     stale: Option<u64>,
     arriving: Option<(u64, SnapshotTurn)>,
     /// Set: the life of each peer that was met.
-    met: Option<BTreeMap<u64, PeerLife>>,
+    met: Option<BTreeMap<u64, PeerIncarnation>>,
     /// Whom this node vouches for.
     members: BTreeMap<u64, Vec<String>>,
 }
@@ -74,7 +74,13 @@ impl Sink for Recorder {
         self.changed.notify_all();
     }
 
-    fn admit(&self, _: u64, peer: u64, life: PeerLife, known: bool) -> Result<(), HelloRefusal> {
+    fn admit(
+        &self,
+        _: u64,
+        peer: u64,
+        life: PeerIncarnation,
+        known: bool,
+    ) -> Result<(), HelloRefusal> {
         let mut state = self.state.lock();
         if state.stale == Some(peer) {
             return Err(HelloRefusal::Stale(SEEN));
@@ -192,7 +198,7 @@ impl Peer {
             cluster_uuid: [uuid; 16],
             epoch,
             member,
-            life: OwnLife::new([1; 16], 1, boot_nonce),
+            life: OwnIncarnation::new([1; 16], 1, boot_nonce),
             peer_urls: vec![self.url()],
             seeds: Vec::new(),
             dialer: Dialer::real(self.tls.clone()),

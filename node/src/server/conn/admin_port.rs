@@ -5,7 +5,7 @@
 //! closed it.
 //! Must not know: what the service does.
 
-use super::connection_limit::{Seat, Seats};
+use super::connection_limit::{ConnectionLimit, Permit};
 use super::secure::{self, Accepted};
 use crate::server::context::Context;
 use crate::server::grpc::admin::admin_server;
@@ -47,21 +47,21 @@ pub async fn serve(
     }
 }
 
-/// Hands on who has a seat and, where there is TLS, a handshake that succeeded.
+/// Hands on who has a permit and, where there is TLS, a handshake that succeeded.
 async fn accept(
     context: &Context,
     listener: TcpListener,
     ready: mpsc::Sender<io::Result<AdminStream>>,
     shutdown: &CancellationToken,
 ) {
-    let seats = Seats::new(CONNECTIONS_MAX, shutdown.clone());
+    let permits = ConnectionLimit::new(CONNECTIONS_MAX, shutdown.clone());
     let mut pending = FuturesUnordered::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    if let Some(seat) = seats.take().await {
-                        pending.push(greet(context, stream, seat));
+                    if let Some(permit) = permits.take().await {
+                        pending.push(greet(context, stream, permit));
                     }
                 }
                 Err(error) => {
@@ -81,16 +81,16 @@ async fn accept(
     }
 }
 
-async fn greet(context: &Context, stream: TcpStream, seat: Seat) -> Option<AdminStream> {
+async fn greet(context: &Context, stream: TcpStream, permit: Permit) -> Option<AdminStream> {
     let io = match &context.tls.admin {
         None => Accepted::Left(stream),
         Some(port) => secure::handshake(port, &context.handshakes, stream, || false).await?,
     };
-    let closing = Box::pin(seat.closing().clone().cancelled_owned());
+    let closing = Box::pin(permit.closing().clone().cancelled_owned());
     Some(AdminStream {
         client: context.service.client(secure::caller(&io)),
         io,
-        seat,
+        permit,
         closing,
     })
 }
@@ -99,7 +99,7 @@ async fn greet(context: &Context, stream: TcpStream, seat: Seat) -> Option<Admin
 struct AdminStream {
     client: Client,
     io: Accepted,
-    seat: Seat,
+    permit: Permit,
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
@@ -117,12 +117,12 @@ impl AsyncRead for AdminStream {
         task: &mut task::Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.closing.as_mut().poll(task).is_ready() && self.seat.gives_way() {
+        if self.closing.as_mut().poll(task).is_ready() && self.permit.gives_way() {
             return Poll::Ready(Ok(()));
         }
         let read = Pin::new(&mut self.io).poll_read(task, buffer);
         if read.is_ready() {
-            self.seat.asked();
+            self.permit.asked();
         }
         read
     }

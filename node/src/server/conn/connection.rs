@@ -7,7 +7,7 @@
 
 use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
-use super::connection_limit::Seat;
+use super::connection_limit::Permit;
 use super::receive::{Pieces, RequestBody, receive};
 use crate::server::context::{CONCURRENT_STREAMS_MAX, Context};
 use crate::server::grpc;
@@ -169,8 +169,8 @@ impl Drop for Unfinished<'_> {
     }
 }
 
-/// Serves one connection until it ends. When its seat is closing, what has begun is finished.
-pub async fn serve<S>(connection: Connection, io: S, seat: Seat)
+/// Serves one connection until it ends. When its permit is closing, what has begun is finished.
+pub async fn serve<S>(connection: Connection, io: S, permit: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -179,20 +179,20 @@ where
     // Whoever is gone or silent is let go: there is nobody to tell.
     let found = tokio::select! {
         found = timeout(HEAD_TIMEOUT, sniff(&mut io)) => found,
-        () = seat.closing().cancelled() => return,
+        () = permit.closing().cancelled() => return,
     };
     if let Ok(Ok((protocol, read))) = found {
         let io = ClientIo::new(read, io);
         match protocol {
             Protocol::Http1 => {
-                Box::pin(http1(&connection, io, &seat)).await;
+                Box::pin(http1(&connection, io, &permit)).await;
                 if let Some(head) = connection.upgrade.get() {
                     let call = Box::pin(gateway::upgraded(&connection, head));
-                    let call = seated(&connection, &seat, call);
-                    seat.closing().run_until_cancelled(call).await;
+                    let call = seated(&connection, &permit, call);
+                    permit.closing().run_until_cancelled(call).await;
                 }
             }
-            Protocol::Http2 => http2(&connection, LazyPongs::new(io), &seat).await,
+            Protocol::Http2 => http2(&connection, LazyPongs::new(io), &permit).await,
         }
     }
 }
@@ -238,7 +238,7 @@ async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes
     }
 }
 
-async fn http2<S>(connection: &Connection, io: S, seat: &Seat)
+async fn http2<S>(connection: &Connection, io: S, permit: &Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -258,13 +258,13 @@ where
         connection.context.config.pings
     ));
     let mut exchanges = FuturesUnordered::new();
-    let mut closing = pin!(seat.closing().cancelled());
+    let mut closing = pin!(permit.closing().cancelled());
     let mut is_closing = false;
     let gives_way = poll_fn(|task| {
         loop {
             if !is_closing && closing.as_mut().poll(task).is_ready() {
                 is_closing = true;
-                if !seat.gives_way() {
+                if !permit.gives_way() {
                     http.graceful_shutdown();
                 }
             }
@@ -272,7 +272,7 @@ where
             loop {
                 match http.poll_accept(task) {
                     Poll::Ready(Some(Ok((request, respond)))) => {
-                        seat.asked();
+                        permit.asked();
                         // Exchanges take turns by themselves; tokio's budget is for the socket.
                         exchanges.push(unconstrained(exchange(connection, request, respond)));
                         moved = true;
@@ -293,8 +293,8 @@ where
             }
             let is_asking = exchanges.len() > connection.unfinished.load(Ordering::Relaxed);
             let is_waiting = is_asking || connection.client.unsent.is_held();
-            seat.set_waiting(is_waiting);
-            if is_closing && seat.gives_way() && !is_waiting {
+            permit.set_waiting(is_waiting);
+            if is_closing && permit.gives_way() && !is_waiting {
                 return Poll::Ready(true);
             }
             return Poll::Pending;
@@ -398,39 +398,43 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
     })
 }
 
-/// Does work during which the client keeps its seat, once it has finished asking.
-async fn seated<F: Future + Unpin>(connection: &Connection, seat: &Seat, mut work: F) -> F::Output {
+/// Does work during which the client keeps its permit, once it has finished asking.
+async fn seated<F: Future + Unpin>(
+    connection: &Connection,
+    permit: &Permit,
+    mut work: F,
+) -> F::Output {
     poll_fn(|task| {
         let polled = work.poll_unpin(task);
-        seat.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
+        permit.set_waiting(connection.unfinished.load(Ordering::Relaxed) == 0);
         polled
     })
     .await
 }
 
-async fn http1<S>(connection: &Connection, io: S, seat: &Seat)
+async fn http1<S>(connection: &Connection, io: S, permit: &Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer = |head: request::Parts, body: Incoming| async move {
-        seat.asked();
+        permit.asked();
         let head = connection.restricted(head);
         let answer = pin!(plain(connection, &head, Either::Left(body)));
-        let answer = seated(connection, seat, answer).await;
+        let answer = seated(connection, permit, answer).await;
         // A large one has yet to be sent.
         let is_endless = matches!(answer.body(), Payload::Endless(_));
-        seat.set_waiting(is_endless || connection.client.unsent.is_held());
+        permit.set_waiting(is_endless || connection.client.unsent.is_held());
         answer
     };
     let gives_way = async {
-        seat.closing().cancelled().await;
-        if !seat.gives_way() || seat.is_waiting() {
+        permit.closing().cancelled().await;
+        if !permit.gives_way() || permit.is_waiting() {
             // It ends by itself, when the answer is sent.
             std::future::pending::<()>().await;
         }
     };
     tokio::select! {
-        () = http1_with(io, seat.closing().clone(), answer) => {}
+        () = http1_with(io, permit.closing().clone(), answer) => {}
         () = gives_way => {}
     }
 }

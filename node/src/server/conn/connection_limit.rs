@@ -37,7 +37,7 @@ pub fn connections_max(descriptors: u64) -> usize {
     usize::try_from(left).map_or(CONNECTIONS_MAX, |left| left.min(CONNECTIONS_MAX))
 }
 
-pub struct Seats {
+pub struct ConnectionLimit {
     seats_max: usize,
     free: Arc<Semaphore>,
     /// Connections that have come so far. Idleness is measured by this and not by a clock, because
@@ -56,7 +56,7 @@ struct Occupant {
     closing: CancellationToken,
 }
 
-impl Seats {
+impl ConnectionLimit {
     pub fn new(seats_max: usize, shutdown: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             seats_max,
@@ -67,9 +67,9 @@ impl Seats {
         })
     }
 
-    /// A seat for a connection that has come; `None` when all are taken by clients that wait for an
+    /// A permit for a connection that has come; `None` when all are taken by clients that wait for an
     /// answer.
-    pub async fn take(self: &Arc<Self>) -> Option<Seat> {
+    pub async fn take(self: &Arc<Self>) -> Option<Permit> {
         let free = Arc::clone(&self.free);
         let permit = match free.clone().try_acquire_owned() {
             Ok(permit) => permit,
@@ -87,8 +87,8 @@ impl Seats {
             closing: self.shutdown.child_token(),
         });
         self.taken.lock().insert(number, Arc::clone(&occupant));
-        Some(Seat {
-            seats: Arc::clone(self),
+        Some(Permit {
+            permits: Arc::clone(self),
             number,
             occupant,
             _permit: permit,
@@ -125,14 +125,14 @@ impl Seats {
 }
 
 /// The place of one connection; free again when dropped.
-pub struct Seat {
-    seats: Arc<Seats>,
+pub struct Permit {
+    permits: Arc<ConnectionLimit>,
     number: u64,
     occupant: Arc<Occupant>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Seat {
+impl Permit {
     /// Cancelled when the connection is to end: with the server, or to give way.
     pub fn closing(&self) -> &CancellationToken {
         &self.occupant.closing
@@ -144,7 +144,7 @@ impl Seat {
     }
 
     pub fn asked(&self) {
-        let now = self.seats.come.load(Ordering::Relaxed);
+        let now = self.permits.come.load(Ordering::Relaxed);
         self.occupant.asked.store(now, Ordering::Relaxed);
     }
 
@@ -159,9 +159,9 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.seats.taken.lock().remove(&self.number);
+        self.permits.taken.lock().remove(&self.number);
     }
 }
 
@@ -186,39 +186,39 @@ mod tests {
     }
 
     /// Who is told to leave when somebody comes.
-    fn leaving(seats: &Arc<Seats>, open: &[Seat]) -> Vec<usize> {
-        seats.make_room();
-        let gives_way = |(at, seat): (usize, &Seat)| seat.gives_way().then_some(at);
+    fn leaving(permits: &Arc<ConnectionLimit>, open: &[Permit]) -> Vec<usize> {
+        permits.make_room();
+        let gives_way = |(at, permit): (usize, &Permit)| permit.gives_way().then_some(at);
         open.iter().enumerate().filter_map(gives_way).collect()
     }
 
     #[tokio::test]
     async fn those_who_never_asked_give_way_first_then_those_who_asked_longest_ago() {
-        let seats = Seats::new(8, CancellationToken::new());
+        let permits = ConnectionLimit::new(8, CancellationToken::new());
         let mut open = Vec::new();
         for _ in 0..8 {
-            open.push(seats.take().await.unwrap());
+            open.push(permits.take().await.unwrap());
         }
         // The fourth has not asked, nor has the last, which has only just come.
         for at in [0, 1, 2, 4, 5, 6] {
             open[at].asked();
         }
         open[0].set_waiting(true);
-        assert_eq!(leaving(&seats, &open), [3]);
+        assert_eq!(leaving(&permits, &open), [3]);
         assert!(open[3].closing().is_cancelled());
         drop(open.remove(3));
-        open.push(seats.take().await.unwrap());
+        open.push(permits.take().await.unwrap());
         open[1].asked();
-        assert_eq!(leaving(&seats, &open), [2]);
+        assert_eq!(leaving(&permits, &open), [2]);
     }
 
     #[tokio::test]
     async fn nobody_who_waits_for_an_answer_gives_way() {
-        let seats = Seats::new(2, CancellationToken::new());
-        let open = [seats.take().await.unwrap(), seats.take().await.unwrap()];
-        open.iter().for_each(|seat| seat.set_waiting(true));
-        assert!(seats.take().await.is_none());
+        let permits = ConnectionLimit::new(2, CancellationToken::new());
+        let open = [permits.take().await.unwrap(), permits.take().await.unwrap()];
+        open.iter().for_each(|permit| permit.set_waiting(true));
+        assert!(permits.take().await.is_none());
         drop(open);
-        assert!(seats.take().await.is_some());
+        assert!(permits.take().await.is_some());
     }
 }

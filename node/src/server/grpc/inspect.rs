@@ -37,7 +37,7 @@ pub async fn answer(
             };
             let found = call.range(request, |mut found, _| found.kvs.pop()).await?;
             let found = found.ok_or_else(|| Status::new(Code::NotFound, "quorate: no such key"))?;
-            call.away(move || encode(&render(&found))).await
+            call.offload(move || encode(&render(&found))).await
         }
         InspectRpc::Leases => {
             let it: pb::LeasesRequest = decode(message)?;

@@ -3,7 +3,9 @@
 
 use super::convert;
 use super::protobuf::put_header;
-use crate::service::{MemberStatus, News, SharedEvent, Status, Watch, WatchResponse, WatchStream};
+use crate::service::{
+    MemberStatus, SharedEvent, Status, Watch, WatchPayload, WatchResponse, WatchStream,
+};
 use bytes::Bytes;
 use prost::Message;
 use quorate_api::etcdserverpb as pb;
@@ -49,7 +51,7 @@ pub fn encode(
     let mut frames = Vec::with_capacity(responses.len() * HEAD_BYTES + event_bytes);
     for response in responses {
         let (mut head, mut rest) = (head(response, member), response.events());
-        let may_split = matches!(response.news, News::Events { fragment: true, .. });
+        let may_split = matches!(response.news, WatchPayload::Events { fragment: true, .. });
         loop {
             let (mut count, mut bytes) = (0, 0);
             for len in rest.iter().map(|event| encoded(event).len()) {
@@ -80,11 +82,13 @@ fn head(response: &WatchResponse, member: &MemberStatus) -> pb::WatchResponse {
         ..pb::WatchResponse::default()
     };
     match &response.news {
-        News::Events { .. } | News::Progress => {}
-        News::Created => head.created = true,
-        News::Canceled => head.canceled = true,
-        News::Compacted(revision) => (head.canceled, head.compact_revision) = (true, revision.0),
-        News::Rejected(reason) => {
+        WatchPayload::Events { .. } | WatchPayload::Progress => {}
+        WatchPayload::Created => head.created = true,
+        WatchPayload::Canceled => head.canceled = true,
+        WatchPayload::Compacted(revision) => {
+            (head.canceled, head.compact_revision) = (true, revision.0)
+        }
+        WatchPayload::Rejected(reason) => {
             (head.created, head.canceled) = (true, true);
             head.cancel_reason = reason.to_string();
         }

@@ -91,7 +91,7 @@ async fn unary(
     let json = if is_short {
         convert()
     } else {
-        connection.client.away(convert).await
+        connection.client.offload(convert).await
     };
     Ok(Payload::Whole(json?))
 }
@@ -147,7 +147,7 @@ async fn lines<E: Display + Send + 'static>(
         .map(move |json| from_json(input.clone(), &json?))
         .boxed()
         .fuse();
-    // Until then its seat may go to another client.
+    // Until then its permit may go to another client.
     let first = {
         let _unfinished = connection.unfinished();
         requests.try_next().await?

@@ -6,7 +6,7 @@
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::reply::{self, KeyValueJson, Payload, Problem, unless};
 use crate::server::percent;
-use crate::service::{Client, Code, News, Status, Terms, Watch, WatchResponse};
+use crate::service::{Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
@@ -77,12 +77,16 @@ fn read(head: &request::Parts) -> Result<Watch, Problem> {
 
 fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {
     let events = match &response.news {
-        News::Events { events, .. } => events,
-        News::Created if start.0 > 0 => return Ok(format!("id: {}\n\n", start.0 - 1)),
-        News::Created | News::Progress => return Ok(format!("id: {}\n\n", response.revision)),
-        News::Rejected(reason) => return Err(Status::new(Code::Aborted, reason.clone())),
-        News::Canceled => return Err(Status::new(Code::Cancelled, "the watch was canceled")),
-        News::Compacted(first) => {
+        WatchPayload::Events { events, .. } => events,
+        WatchPayload::Created if start.0 > 0 => return Ok(format!("id: {}\n\n", start.0 - 1)),
+        WatchPayload::Created | WatchPayload::Progress => {
+            return Ok(format!("id: {}\n\n", response.revision));
+        }
+        WatchPayload::Rejected(reason) => return Err(Status::new(Code::Aborted, reason.clone())),
+        WatchPayload::Canceled => {
+            return Err(Status::new(Code::Cancelled, "the watch was canceled"));
+        }
+        WatchPayload::Compacted(first) => {
             let text = format!(
                 "the history begins at revision {first}: list the keys again, and watch from there"
             );

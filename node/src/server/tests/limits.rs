@@ -154,7 +154,7 @@ async fn idle_connections_give_way_and_those_that_wait_for_an_answer_stay() {
     for _ in 0..50 {
         idle.push(connect(&served, 65_535).await);
     }
-    // All seats are taken, and whoever comes is served all the same.
+    // All permits are taken, and whoever comes is served all the same.
     assert_eq!(http::get(&served, "/version").await.status, 200);
     hold.store(false, std::sync::atomic::Ordering::Relaxed);
     waits.await.unwrap().unwrap();
@@ -172,7 +172,7 @@ fn slow_answers_of_one_connection_leave_threads_to_others() {
     runtime().unwrap().block_on(async {
         let slow = (0..100).map(|_| {
             let released = Arc::clone(&released);
-            busy.away(move || {
+            busy.offload(move || {
                 // Until the sender is gone.
                 let _ = released.lock().recv();
                 Ok(())
@@ -181,7 +181,7 @@ fn slow_answers_of_one_connection_leave_threads_to_others() {
         let slow = futures_util::future::join_all(slow);
         let quick = async {
             tokio::task::yield_now().await;
-            let quick = other.away(|| Ok(7)).await;
+            let quick = other.offload(|| Ok(7)).await;
             drop(release);
             quick
         };

@@ -1,4 +1,4 @@
-//! The whole server over loopback, in front of a replica of one.
+//! The whole server over loopback, in front of a member of one.
 
 mod compaction;
 mod grpc;

@@ -53,14 +53,14 @@ impl Dispatcher {
     pub fn run(mut self) {
         loop {
             let serves = self.follow_state();
-            let mut parcel = Parcel::default();
-            let has_more = serves.is_ok() && self.dispatch_batch(&mut parcel);
+            let mut batch = EventBatch::default();
+            let has_more = serves.is_ok() && self.dispatch_batch(&mut batch);
             if !self.finish_batch(&serves) {
                 return;
             }
             if !has_more {
-                if parcel.crowd > 0 {
-                    let pause_us = (parcel.crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
+                if batch.crowd > 0 {
+                    let pause_us = (batch.crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
                     sleep(Duration::from_micros(pause_us));
                 }
                 let mut applied = pin!(self.service.handle.applied().notified());
@@ -98,19 +98,19 @@ impl Dispatcher {
     }
 
     /// Returns whether more revisions may wait.
-    fn dispatch_batch(&mut self, parcel: &mut Parcel) -> bool {
+    fn dispatch_batch(&mut self, batch: &mut EventBatch) -> bool {
         let Some((reader, cursor)) = &mut self.source else {
             return false;
         };
         let mut outcome = Ok(true);
         for _ in 0..BATCH_REVISIONS {
-            outcome = parcel.add_next(&self.service, cursor);
+            outcome = batch.add_next(&self.service, cursor);
             if outcome != Ok(true) {
                 break;
             }
             self.delivered = cursor.revision();
         }
-        parcel.deliver(&self.service);
+        batch.deliver(&self.service);
         cursor.release();
         if outcome.is_err() {
             let reader = Arc::clone(reader);
@@ -145,7 +145,7 @@ type Variants = [Option<Arc<SharedEvent>>; 2];
 
 /// Whole revisions that are handed out together, in one response for each watcher.
 #[derive(Default)]
-struct Parcel {
+struct EventBatch {
     events: Vec<Variants>,
     matches: Vec<Match>,
     bytes: usize,
@@ -153,7 +153,7 @@ struct Parcel {
     crowd: usize,
 }
 
-impl Parcel {
+impl EventBatch {
     /// Takes in the next revision; false when there is none. Nothing is read under the hub's lock.
     fn add_next(&mut self, service: &Service, cursor: &mut Cursor) -> Result<bool, kv::Error> {
         let Some(writes) = cursor.advance()? else {

@@ -5,7 +5,7 @@
 
 use super::interests::Interests;
 use super::outbox::{Item, Outbox, Replay};
-use super::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::Held;
 use crate::service::errors::Status;
 use bytes::Bytes;
@@ -119,7 +119,7 @@ impl Hub {
             .expect("a stream outlives its watchers and its handle")
     }
 
-    pub fn say(&mut self, stream: u64, id: i64, revision: Revision, news: News) {
+    pub fn say(&mut self, stream: u64, id: i64, revision: Revision, news: WatchPayload) {
         self.stream(stream)
             .outbox
             .push(WatchResponse { id, revision, news });
@@ -157,7 +157,7 @@ impl Hub {
             return Err("etcdserver: too many requests");
         }
         stream.ids.insert(watch.id, number);
-        self.say(on, watch.id, current, News::Created);
+        self.say(on, watch.id, current, WatchPayload::Created);
         self.interests.add(&watch.interval, number);
         let from = if watch.start.0 == 0 {
             Revision(current.0 + 1)
@@ -182,7 +182,7 @@ impl Hub {
         if let Some(watcher) = self.stream(stream).ids.remove(&id) {
             self.stream(stream).held.shrink(WATCHER_BYTES);
             self.remove(watcher);
-            self.say(stream, id, current, News::Canceled);
+            self.say(stream, id, current, WatchPayload::Canceled);
         }
     }
 
@@ -227,7 +227,7 @@ impl Hub {
         let revision = revisions.next_back().unwrap_or(first);
         watcher.is_quiet = false;
         let (stream, Watch { id, fragment, .. }) = (watcher.stream, &watcher.watch);
-        let news = News::Events {
+        let news = WatchPayload::Events {
             events,
             fragment: *fragment,
         };
@@ -359,7 +359,7 @@ impl Hub {
                 continue;
             }
             if asked <= delivered && self.watchers_of(stream).all(|it| it.is_at(delivered)) {
-                self.say(stream, NO_WATCHER, delivered, News::Progress);
+                self.say(stream, NO_WATCHER, delivered, WatchPayload::Progress);
             } else {
                 self.asking.insert(stream, asked);
             }
@@ -378,7 +378,7 @@ impl Hub {
                     && watcher.watch.progress_notify
                     && watcher.is_at(revision)
                 {
-                    let news = News::Progress;
+                    let news = WatchPayload::Progress;
                     stream
                         .outbox
                         .offer(*number, WatchResponse { id, revision, news });

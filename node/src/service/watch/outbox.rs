@@ -117,7 +117,7 @@ fn bytes_beside(response: &WatchResponse, neighbour: Option<&Item>) -> usize {
 mod tests {
     use super::*;
     use crate::service::budget::{Budget, Share};
-    use crate::service::watch::types::{News, SharedEvent};
+    use crate::service::watch::types::{SharedEvent, WatchPayload};
     use quorate_base::env::real::SystemClock;
     use quorate_kv::{Event, KeyValue};
     use std::sync::Arc;
@@ -133,7 +133,7 @@ mod tests {
         let response = WatchResponse {
             id: 0,
             revision: Revision(2),
-            news: News::Events {
+            news: WatchPayload::Events {
                 events: Arc::new([SharedEvent::new(Event { kv, prev_kv: None })]),
                 fragment: false,
             },

@@ -6,10 +6,10 @@
 use super::dispatcher::Dispatcher;
 use super::hub::{Hub, Next, REPLAY_REVISIONS_MAX, Stream};
 use super::outbox::Replay;
-use super::types::{NO_WATCHER, News, SharedEvent, Watch, WatchResponse};
+use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Status};
-use crate::service::permissions::Asked;
+use crate::service::permissions::Request;
 use quorate_base::env::threads::spawn;
 use quorate_kv::{self as kv, Interval, Reader, Revision, Write};
 use std::future::poll_fn;
@@ -35,7 +35,7 @@ pub struct WatchStream {
 impl Call<'_> {
     /// Opens a stream with one watcher; fails unless the caller may read its keys.
     pub async fn watch_one(self, watch: Watch) -> Result<WatchStream, Status> {
-        self.enter(Asked::Watch(&watch.interval)).await?;
+        self.enter(Request::Watch(&watch.interval)).await?;
         let stream = self.watch()?;
         stream.create(watch).await?;
         Ok(stream)
@@ -79,9 +79,9 @@ impl Service {
 }
 
 impl WatchStream {
-    /// Adds a watcher. The stream answers with [`News::Created`] or [`News::Rejected`].
+    /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or [`WatchPayload::Rejected`].
     pub async fn create(&self, watch: Watch) -> Result<(), Status> {
-        let permitted = self.client.permit(Asked::Watch(&watch.interval)).await;
+        let permitted = self.client.permit(Request::Watch(&watch.interval)).await;
         if permitted == Err(errors::STATE_NOT_OPEN) {
             // Unlike a rejection, the end of the stream makes clients try again.
             return permitted;
@@ -100,7 +100,7 @@ impl WatchStream {
                 hub.create(stream, watch, current).map_err(Into::into)
             };
             if let Err(reason) = created {
-                hub.say(stream, NO_WATCHER, current, News::Rejected(reason));
+                hub.say(stream, NO_WATCHER, current, WatchPayload::Rejected(reason));
             }
         });
         Ok(())
@@ -113,7 +113,7 @@ impl WatchStream {
         service.with_hub(|hub| hub.cancel(self.number, id, current));
     }
 
-    /// Asks for [`News::Progress`] once all watchers have had what has happened so far.
+    /// Asks for [`WatchPayload::Progress`] once all watchers have had what has happened so far.
     pub fn request_progress(&self) {
         let service = &self.client.service;
         let current = service.watched_revision();
@@ -168,13 +168,13 @@ impl WatchStream {
                 room,
             ))
         };
-        let (read, _room) = self.client.away(read).await?;
+        let (read, _room) = self.client.offload(read).await?;
         let mut hub = service.hub.lock();
         match read {
             Ok((events, through)) => {
                 let has_events = !events.is_empty();
                 let is_wanted = hub.replayed(self.number, replay, through, has_events);
-                let news = News::Events {
+                let news = WatchPayload::Events {
                     events: events.into(),
                     fragment,
                 };
@@ -186,7 +186,7 @@ impl WatchStream {
             }
             Err(kv::Error::Compacted { compacted }) => {
                 hub.remove(replay.watcher);
-                let (revision, news) = (Revision(0), News::Compacted(compacted));
+                let (revision, news) = (Revision(0), WatchPayload::Compacted(compacted));
                 Ok(Some(WatchResponse { id, revision, news }))
             }
             Err(error) => Err(error.into()),

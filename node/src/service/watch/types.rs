@@ -73,12 +73,12 @@ pub struct WatchResponse {
     /// A revision that the store has reached.
     pub revision: Revision,
     /// What has happened.
-    pub news: News,
+    pub news: WatchPayload,
 }
 
 /// What a watcher is told.
 #[derive(Clone, Debug)]
-pub enum News {
+pub enum WatchPayload {
     /// It exists.
     Created,
     /// It was not created, and why.
@@ -115,10 +115,10 @@ impl SharedEvent {
 }
 
 impl WatchResponse {
-    /// Its events; none unless it is [`News::Events`].
+    /// Its events; none unless it is [`WatchPayload::Events`].
     pub fn events(&self) -> &[Arc<SharedEvent>] {
         match &self.news {
-            News::Events { events, .. } => events,
+            WatchPayload::Events { events, .. } => events,
             _ => &[],
         }
     }

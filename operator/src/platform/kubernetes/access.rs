@@ -8,7 +8,7 @@ use std::time::Duration;
 use kube::{Client, Config};
 
 use super::Error;
-use crate::platform::doors;
+use crate::platform::io;
 
 /// The longest a call may take. A pass makes a few dozen, most of them in milliseconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ pub(super) async fn call<T>(
     doing: &str,
     call: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
-    match doors::within(CALL_TIMEOUT, call).await {
+    match io::within(CALL_TIMEOUT, call).await {
         Some(answer) => answer.map_err(|error| failed(doing, &error)),
         None => Err(Error::Unanswered(format!(
             "{doing}: no answer within {CALL_TIMEOUT:?}"

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use k8s_openapi::jiff::fmt::rfc2822::DateTimeParser;
 
 use crate::ids::{Slot, SlotUid, UnixMs};
-use crate::observed::LifeView;
-use crate::platform::doors;
+use crate::observed::InstanceView;
+use crate::platform::io;
 
 /// From how large a change on a difference is logged, ms.
 const WORTH_SAYING_MS: i64 = 60_000;
@@ -27,7 +27,7 @@ pub struct Clock {
 
 impl Clock {
     pub fn now(&self) -> UnixMs {
-        doors::now().plus(self.ahead_ms.load(Ordering::Relaxed))
+        io::now().plus(self.ahead_ms.load(Ordering::Relaxed))
     }
 
     /// Takes in the `Date` of an answer that has just come. `asked` is when it was asked for, by
@@ -38,7 +38,7 @@ impl Clock {
         };
         let before = self.ahead_ms.load(Ordering::Relaxed);
         let dated = UnixMs(dated.as_millisecond());
-        let ahead = corrected(before, dated, (asked, doors::now()));
+        let ahead = corrected(before, dated, (asked, io::now()));
         self.ahead_ms.store(ahead, Ordering::Relaxed);
         if (ahead - before).abs() >= WORTH_SAYING_MS {
             tracing::warn!(
@@ -64,7 +64,7 @@ pub(super) struct ReadySince(BTreeMap<(SlotUid, Option<UnixMs>), UnixMs>);
 
 impl ReadySince {
     /// Puts the time at which each was first seen ready in the place of what its node says.
-    pub(super) fn correct(&mut self, lives: &mut BTreeMap<Slot, LifeView>, now: UnixMs) {
+    pub(super) fn correct(&mut self, lives: &mut BTreeMap<Slot, InstanceView>, now: UnixMs) {
         let before = std::mem::take(&mut self.0);
         for life in lives.values_mut().filter(|life| life.ready) {
             // Another time is another beginning, right or wrong.
@@ -110,9 +110,9 @@ mod tests {
     #[test]
     fn http_date_sets_the_clock() {
         let clock = Clock::default();
-        clock.learn(b"yesterday", doors::now());
+        clock.learn(b"yesterday", io::now());
         assert_eq!(clock.ahead_ms.load(Ordering::Relaxed), 0);
-        clock.learn(b"Fri, 01 Jan 2100 00:00:00 GMT", doors::now());
+        clock.learn(b"Fri, 01 Jan 2100 00:00:00 GMT", io::now());
         let now_s = clock.now().0 / 1_000;
         assert!((4_102_444_800..4_102_444_860).contains(&now_s), "{now_s}");
     }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
-use crate::observed::{LifeState, LifeView, Pending, Role};
+use crate::observed::{InstanceView, LifeState, Pending, Role};
 
 /// The label by which a StatefulSet says what template a pod began with.
 const REVISION: &str = "controller-revision-hash";
@@ -29,14 +29,14 @@ pub(super) fn view(
     claim: Option<&PersistentVolumeClaim>,
     revision: Option<&str>,
     now: UnixMs,
-) -> LifeView {
+) -> InstanceView {
     let labels = pod.metadata.labels.as_ref();
     let label = |key: &str| labels.and_then(|labels| labels.get(key));
     let (state, trouble) = state(pod, claim, now);
     let status = pod.status.as_ref();
     let ready = condition(pod, "Ready").filter(|(holds, _)| *holds && state == LifeState::Running);
     let ip = status.and_then(|status| status.pod_ip.as_ref());
-    LifeView {
+    InstanceView {
         uid: SlotUid(pod.metadata.uid.clone().unwrap_or_default()),
         began: pod.metadata.creation_timestamp.as_ref().map(UnixMs::from),
         ready: ready.is_some(),
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(last_log_line(&"x".repeat(4096)).len(), LAST_WORDS_MAX);
     }
 
-    fn of(status: &Value) -> LifeView {
+    fn of(status: &Value) -> InstanceView {
         view(
             &pod(status),
             Some(&claim("2026-01-01T00:00:10Z")),

@@ -29,10 +29,10 @@ use crate::crd::{
 };
 use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
-    LifeState, LifeView, MembershipView, NodeView, ObjectView, Observed, Role, Seen, SlotsView,
+    InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Role, Seen, SlotsView,
 };
 use crate::platform::calls::{leader_slot, who_can_say};
-use crate::platform::doors::entropy;
+use crate::platform::io::entropy;
 use crate::platform::members::{Answer, Members, Security};
 use crate::quantity;
 use crate::record::{Operation, Record};
@@ -238,7 +238,7 @@ impl Kubernetes {
         };
         let running = slots.lives.iter();
         let running = running.filter(|(_, life)| life.state == LifeState::Running);
-        let address = |(slot, _): (&Slot, &LifeView)| {
+        let address = |(slot, _): (&Slot, &InstanceView)| {
             let ip = pods.get(slot)?.status.as_ref()?.pod_ip.clone()?;
             Some((*slot, ip))
         };
@@ -490,7 +490,7 @@ fn slots(
     let life = |(slot, pod): (&Slot, &Pod)| {
         let view = lives::view(pod, claims.get(slot), revision.as_deref(), now);
         let labelled = names.are_on(&pod.metadata);
-        (*slot, LifeView { labelled, ..view })
+        (*slot, InstanceView { labelled, ..view })
     };
     let lives = pods.iter().map(life).collect();
     Seen::Known(SlotsView {

@@ -29,7 +29,7 @@ use super::ports::SLOTS_MAX;
 use super::state::{FORMAT, State, StateFile};
 use super::volume::Volume;
 use super::{Error, Ports};
-use crate::platform::doors::now;
+use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
 /// The client port of slot 0 when nothing else is asked for.

@@ -16,13 +16,13 @@ use crate::crd::{KvCluster, KvClusterStatus};
 use crate::ids::{Slot, SlotUid};
 use crate::manifest;
 use crate::observed::{
-    AuthView, LifeState, LifeView, MembershipView, NodeState, NodeView, ObjectView, Observed,
+    AuthView, InstanceView, LifeState, MembershipView, NodeState, NodeView, ObjectView, Observed,
     Pending, Seen, SlotsView, VolumeView,
 };
 use crate::plan::Step;
 use crate::platform::auth::declaration;
 use crate::platform::calls::{leader_slot, who_can_say};
-use crate::platform::doors::{entropy, now};
+use crate::platform::io::{entropy, now};
 use crate::platform::members::{Answer, IDENTITY_TIMEOUT};
 use crate::reconcile::{Observation, Platform};
 use crate::record::Record;
@@ -45,7 +45,7 @@ impl Local {
         life: &Life,
         node: Option<&Seen<NodeView>>,
         revision: &str,
-    ) -> LifeView {
+    ) -> InstanceView {
         let answered = matches!(node, Some(Seen::Known(_)));
         let young = now() < life.started_at.plus(STARTING_MS);
         let state = match life.death() {
@@ -54,7 +54,7 @@ impl Local {
             None if !answered && young => LifeState::Starting,
             None => LifeState::Running,
         };
-        LifeView {
+        InstanceView {
             uid: life.uid.clone(),
             began: Some(life.started_at),
             ready: node.and_then(Seen::known).is_some_and(|node| node.ready),
@@ -66,7 +66,7 @@ impl Local {
         }
     }
 
-    fn lives(&self, nodes: &BTreeMap<Slot, Seen<NodeView>>) -> BTreeMap<Slot, LifeView> {
+    fn lives(&self, nodes: &BTreeMap<Slot, Seen<NodeView>>) -> BTreeMap<Slot, InstanceView> {
         let mut lives = BTreeMap::new();
         let (epoch, revision) = (self.epoch_due(), self.revision());
         for (slot, keeper) in &self.keepers {
@@ -360,8 +360,8 @@ impl Platform for Local {
 }
 
 /// What stands for a slot in which nothing has begun. `epoch` is the one that is due then.
-fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> LifeView {
-    LifeView {
+fn waiting_for_volume(slot: Slot, label: String, epoch: u64) -> InstanceView {
+    InstanceView {
         epoch: Some(epoch),
         began: None,
         ready_since: None,

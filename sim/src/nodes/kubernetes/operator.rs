@@ -12,7 +12,7 @@ use quorate_node::client::Caller;
 use quorate_node::flags::check_settings;
 use quorate_node::sim::admin_server;
 use quorate_operator::sim::api::FAULTS;
-use quorate_operator::sim::{Connection, Doors, Operator, Pass, Requeue};
+use quorate_operator::sim::{Connection, Io, Operator, Pass, Requeue};
 use quorate_raft::mark;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -113,7 +113,7 @@ fn note(world: &World, pass: &Pass, is_stale: bool) {
     }
 }
 
-impl Doors for Kubernetes {
+impl Io for Kubernetes {
     fn unix_ms(&self) -> i64 {
         self.clock.unix_ms().cast_signed()
     }

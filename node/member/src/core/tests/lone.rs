@@ -1,15 +1,15 @@
-//! A replica's core without threads, log or network: the test is its disk, its clock and its
+//! A member's core without threads, log or network: the test is its disk, its clock and its
 //! peers.
 
 use crate::RequestError;
 use crate::config::InitialMember;
 use crate::core::input::Input;
 use crate::core::{Core, CoreConfig};
-use crate::life::genesis;
+use crate::lifecycle::genesis;
 use crate::peer::PeerMessage;
 use crate::reply::{Answer, Reply};
 use quorate_base::env::real::RealDisk;
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{Applied, Command, Op, Put, RequestId, Store};
 use quorate_raft::{
     Config, Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Node, Payload,
@@ -212,7 +212,7 @@ pub fn core_config(new: &genesis::NewMember) -> CoreConfig {
         cluster_id: new.cluster.id,
         directory_id: [1; 16],
         incarnation: 1,
-        life: OwnLife::new([1; 16], 1, BOOT_NONCE),
+        life: OwnIncarnation::new([1; 16], 1, BOOT_NONCE),
         epoch: 1,
         name: "m1".to_owned(),
         client_urls: Vec::new(),

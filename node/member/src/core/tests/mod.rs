@@ -1,10 +1,10 @@
 //! The core alone, without threads, log or network.
 
-mod belief;
 mod comparison;
 mod history;
 mod limits;
 pub mod lone;
+mod message_filter;
 mod messages;
 mod refusals;
 mod views;

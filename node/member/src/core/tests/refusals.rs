@@ -5,7 +5,7 @@ use crate::Phase;
 use crate::core::input::Input;
 use crate::core::verdict::Verdict;
 use crate::peer::HelloRefusal;
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::{EntryId, Message, Term};
 
 fn refuse(lone: &mut Lone, member: u64, by: u64, why: HelloRefusal) {
@@ -43,12 +43,12 @@ fn a_minority_that_says_removed_ends_nobody() {
 fn w7_one_word_with_a_seal_proves_an_older_copy_and_a_hundred_without_do_not() {
     let mut lone = Lone::of(3, 1 << 20);
     let (me, peer) = (lone.core.id(), lone.peers[0]);
-    let forged = OwnLife::new([9; 16], 1 << 40, 1).told_to(peer).start;
+    let forged = OwnIncarnation::new([9; 16], 1 << 40, 1).told_to(peer).start;
     for _ in 0..100 {
         refuse(&mut lone, me, peer, HelloRefusal::Stale(forged));
     }
     assert_eq!(lone.core.verdict, Verdict::TakePart);
-    let seen = OwnLife::new([1; 16], 2, 1).told_to(peer).start;
+    let seen = OwnIncarnation::new([1; 16], 2, 1).told_to(peer).start;
     refuse(&mut lone, me, peer, HelloRefusal::Stale(seen));
     assert_eq!(lone.core.verdict, Verdict::Stale);
 }

@@ -8,7 +8,7 @@ use crate::driver::disk::{DiskJob, DiskThread, Owner};
 use crate::driver::event::Event;
 use crate::driver::room::Room;
 use crate::driver::{Driver, Ended};
-use crate::life::genesis::NewMember;
+use crate::lifecycle::genesis::NewMember;
 use crate::peer::PeerMessage;
 use quorate_base::env::sim::SimDisk;
 use quorate_raft::{

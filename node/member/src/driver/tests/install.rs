@@ -14,8 +14,8 @@ use crate::driver::sink::PeerSink;
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::driver::{Driver, Ended};
-use crate::life::directory::{follow_snapshot, restored};
-use crate::life::genesis::{self, NewMember, WAL_DIR};
+use crate::lifecycle::directory::{follow_snapshot, restored};
+use crate::lifecycle::genesis::{self, NewMember, WAL_DIR};
 use crate::metrics::Metrics;
 use crate::peer::PeerMessage;
 use crate::reply::{Answer, Reply};
@@ -26,7 +26,7 @@ use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::SystemClock;
 use quorate_base::env::sim::{Loss, SimDisk};
 use quorate_base::env::{Clock, Disk, Listener};
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Store};
 use quorate_raft::{
     Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Node, Payload, Persist,
@@ -65,7 +65,7 @@ fn member_at(ports: [u16; 3], number: usize) -> NewMember {
 }
 
 /// The same, as it is known here.
-pub const LEADER_LIFE: OwnLife = OwnLife::new([9; 16], 1, 9);
+pub const LEADER_LIFE: OwnIncarnation = OwnIncarnation::new([9; 16], 1, 9);
 
 fn log(new: &NewMember, last: u64) -> Vec<Entry> {
     let first = new.first_entry.clone();
@@ -220,7 +220,7 @@ pub fn running<T>(
     seen.introduce(MemberId(LEADER), leader, true).unwrap();
     let members = core.raft().membership().all_voters();
     for other in members.filter(|id| id.0 != new.member_id) {
-        let life = OwnLife::new([1; 16], 2, 1).told_to(new.member_id);
+        let life = OwnIncarnation::new([1; 16], 2, 1).told_to(new.member_id);
         seen.introduce(other, life, true).unwrap();
     }
     let seen = Arc::new(Mutex::new(seen));
@@ -239,7 +239,7 @@ pub fn running<T>(
             cluster_uuid: new.cluster.uuid,
             epoch: new.epoch,
             member: new.member_id,
-            life: OwnLife::new([1; 16], 2, 1),
+            life: OwnIncarnation::new([1; 16], 2, 1),
             peer_urls: Vec::new(),
             seeds: Vec::new(),
             dialer: Dialer::real(None),

@@ -13,7 +13,7 @@ use crate::transport::{
 };
 use quorate_base::env::Clock;
 use quorate_base::env::real::SystemClock;
-use quorate_base::incarnation::OwnLife;
+use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::{LogIndex, SnapshotMeta, Term};
 use quorate_storage::revision_log::Snapshot;
 use std::io::Write;
@@ -145,7 +145,7 @@ fn d05_a_new_leader_sends_its_snapshot_although_the_old_one_hangs() {
     let successor = Leader {
         local: Local {
             member: successor.0,
-            life: OwnLife::new([1; 16], 2, 1),
+            life: OwnIncarnation::new([1; 16], 2, 1),
             ..leader.local.clone()
         },
         ..leader

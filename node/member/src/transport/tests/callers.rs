@@ -64,7 +64,7 @@ fn a_new_life_that_calls_while_the_old_one_still_answers_is_the_one_dialled() {
         refusal: None,
         member: 2,
         epoch: 1,
-        life: Some(OwnLife::new([1; 16], 1, 20).told_to(1)),
+        life: Some(OwnIncarnation::new([1; 16], 1, 20).told_to(1)),
     }
     .put(&mut reply);
     stream.write_all(&reply).unwrap();

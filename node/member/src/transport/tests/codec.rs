@@ -294,7 +294,7 @@ const START: PeerStart = PeerStart {
     boot_nonce: u64::MAX,
     seal: [8; 16],
 };
-const LIFE: PeerLife = PeerLife {
+const LIFE: PeerIncarnation = PeerIncarnation {
     directory: [9; 16],
     start: START,
 };

@@ -46,7 +46,7 @@ fn a_caller_under_the_name_of_a_member_leaves_no_trace_and_learns_nothing() {
     b.dial(&a, 1);
     let local = impostor.local(1, 1, 7, 99);
     let forged = Local {
-        life: OwnLife::new([66; 16], 1 << 40, 99),
+        life: OwnIncarnation::new([66; 16], 1 << 40, 99),
         ..local
     };
     for purpose in [Purpose::Messages, Purpose::Snapshot] {

@@ -3,14 +3,14 @@
 //! Must not know: what is done about it.
 
 use crate::driver::addresses::SwappedDirectory;
-use crate::life::genesis::GenesisError;
+use crate::lifecycle::genesis::GenesisError;
 use quorate_kv as kv;
 use quorate_raft::StartError;
 use quorate_storage as storage;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]
-pub enum LifeError {
+pub enum LifecycleError {
     /// The data directory refused or failed; nothing was changed when it is a refusal.
     #[error(transparent)]
     Storage(#[from] storage::Error),
@@ -40,7 +40,7 @@ pub enum LifeError {
     Failed(String),
 }
 
-impl LifeError {
+impl LifecycleError {
     /// Whether the data directory is refused (exit code 4).
     pub fn is_refusal(&self) -> bool {
         match self {

@@ -5,10 +5,10 @@
 
 use crate::driver::event::Event;
 use crate::driver::history::HISTORY_DIR;
-use crate::life::epoch::is_fenced;
-use crate::life::error::LifeError;
-use crate::life::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
-use crate::life::{Idle, Lifecycle, refuse};
+use crate::lifecycle::epoch::is_fenced;
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
+use crate::lifecycle::{Idle, Lifecycle, refuse};
 use crate::transport;
 use crate::transport::Dialer;
 use crate::types::{AdminError, Join, RequestError};
@@ -89,7 +89,7 @@ impl Lifecycle {
 
     /// etcd's `--initial-cluster-state existing`: asks the listed members for the membership and
     /// takes the identity that was added with our peer URLs.
-    pub(super) fn find_cluster(&mut self, urls: &[String]) -> Result<Idle, LifeError> {
+    pub(super) fn find_cluster(&mut self, urls: &[String]) -> Result<Idle, LifecycleError> {
         let mut ours = self.config.advertise_peer_urls.clone();
         ours.sort();
         let others: Vec<&String> = urls.iter().filter(|url| !ours.contains(url)).collect();
@@ -152,7 +152,7 @@ impl Lifecycle {
                         done.send(());
                         return Ok(Idle::Stopped);
                     }
-                    Event::Failed(reason) => return Err(LifeError::Failed(reason)),
+                    Event::Failed(reason) => return Err(LifecycleError::Failed(reason)),
                     other => refuse(other, &RequestError::Unjoined),
                 }
             }

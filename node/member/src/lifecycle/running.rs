@@ -10,8 +10,8 @@ use crate::driver::sink::PeerSink;
 use crate::driver::volume::Volume;
 use crate::handle::Handle;
 use crate::ids;
-use crate::life::error::LifeError;
-use crate::life::{Lifecycle, idle_status};
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::{Lifecycle, idle_status};
 use crate::metrics::Metrics;
 use crate::reply::Reply;
 use crate::transport::{PeerPort, Transport};
@@ -32,7 +32,7 @@ const _: () = assert!(REQUEST_BYTES_MAX + 4096 <= crate::transport::FRAME_BYTES_
 /// What this node is in its cluster, with the thread that owns it.
 pub struct Running {
     handle: Handle,
-    ended: oneshot::Receiver<Result<(), LifeError>>,
+    ended: oneshot::Receiver<Result<(), LifecycleError>>,
     thread: Option<Thread>,
 }
 
@@ -43,7 +43,7 @@ impl Running {
         mut env: Environment,
         peers: PeerPort,
         metrics: Arc<Metrics>,
-    ) -> Result<Self, LifeError> {
+    ) -> Result<Self, LifecycleError> {
         let pid = std::process::id();
         let (dir, _) = DataDir::open(Arc::clone(&env.disk), &mut *env.rng, pid)?;
         let is_member = dir.identity().is_some();
@@ -68,7 +68,7 @@ impl Running {
             Arc::clone(&env.disk),
         ));
         let dialer = peers.dialer.clone();
-        let transport = Transport::start(peers, sink).map_err(LifeError::Thread)?;
+        let transport = Transport::start(peers, sink).map_err(LifecycleError::Thread)?;
         let handle = Handle {
             shared: Arc::clone(&shared),
         };
@@ -85,7 +85,7 @@ impl Running {
             opened: None,
             log_in_use: LogInUse::default(),
         };
-        let thread = spawn("replica", move || {
+        let thread = spawn("member", move || {
             let result = life.run();
             if let Err(error) = &result {
                 tracing::error!(%error, "the member has stopped");
@@ -94,7 +94,7 @@ impl Running {
             // Nobody may be left to hear it.
             let _ = tell.send(result);
         });
-        let thread = thread.map_err(LifeError::Thread)?;
+        let thread = thread.map_err(LifecycleError::Thread)?;
         Ok(Self {
             handle,
             ended,
@@ -107,9 +107,9 @@ impl Running {
     }
 
     /// Waits until the member has ended by itself or was stopped.
-    pub async fn ended(&mut self) -> Result<(), LifeError> {
+    pub async fn ended(&mut self) -> Result<(), LifecycleError> {
         (&mut self.ended).await.unwrap_or_else(|_| {
-            Err(LifeError::Failed(
+            Err(LifecycleError::Failed(
                 "the member's thread has ended without a reason".to_owned(),
             ))
         })

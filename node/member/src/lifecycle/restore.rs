@@ -3,8 +3,8 @@
 //! The cluster's first entry stands right behind the last one of the old cluster, as if a snapshot
 //! had brought it. Must not know: snapshot files.
 
-use crate::life::error::LifeError;
-use crate::life::genesis::{NewMember, WAL_DIR, write_identity};
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::genesis::{NewMember, WAL_DIR, write_identity};
 use quorate_base::env::Disk;
 use quorate_kv::Store;
 use quorate_raft::{
@@ -20,13 +20,13 @@ pub fn adopt_history(
     store: Store,
     new: &NewMember,
     bump: u64,
-) -> Result<(), LifeError> {
+) -> Result<(), LifecycleError> {
     let Some(Payload::Membership {
         membership,
         context,
     }) = new.first_entry.as_ref().map(|it| &it.payload)
     else {
-        return Err(LifeError::Failed(
+        return Err(LifecycleError::Failed(
             "only a new cluster is restored".to_owned(),
         ));
     };

@@ -17,8 +17,8 @@ use crate::observed::Entropy;
 pub type Connection = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 
 pub(crate) fn now() -> UnixMs {
-    if let Some(doors) = simulated::doors() {
-        return UnixMs(doors.unix_ms());
+    if let Some(io) = simulated::io() {
+        return UnixMs(io.unix_ms());
     }
     #[expect(
         clippy::disallowed_methods,
@@ -36,8 +36,8 @@ pub(super) fn within<F: Future>(
     limit: Duration,
     work: F,
 ) -> impl Future<Output = Option<F::Output>> {
-    let timer = match simulated::doors() {
-        Some(doors) => doors.timer(limit),
+    let timer = match simulated::io() {
+        Some(io) => io.timer(limit),
         None => Box::pin(tokio::time::sleep(limit)),
     };
     // On the heap: a pass holds many of these, and a call to the API server takes kilobytes.
@@ -54,16 +54,16 @@ pub(super) fn connect(
     url: &str,
     channel: impl FnOnce() -> Result<Channel, Status>,
 ) -> Result<Connection, Status> {
-    if let Some(doors) = simulated::doors() {
-        return Ok(doors.connect(url));
+    if let Some(io) = simulated::io() {
+        return Ok(io.connect(url));
     }
     let channel = channel()?.map_err(|error| Status::from_error(Box::new(error)));
     Ok(Connection::new(channel))
 }
 
 pub(super) fn entropy() -> Entropy {
-    let uuid = || match simulated::doors() {
-        Some(doors) => uuid::Uuid::from_u64_pair(doors.random(), doors.random()),
+    let uuid = || match simulated::io() {
+        Some(io) => uuid::Uuid::from_u64_pair(io.random(), io.random()),
         None => uuid::Uuid::new_v4(),
     };
     let number = || {
@@ -84,8 +84,8 @@ pub(crate) mod simulated {
     use std::sync::Arc;
     use std::time::Duration;
 
-    /// What a simulator puts behind the doors.
-    pub trait Doors: Send + Sync {
+    /// The simulator's time, randomness and connections.
+    pub trait Io: Send + Sync {
         /// The time of day.
         fn unix_ms(&self) -> i64;
         /// Ends after so long.
@@ -97,16 +97,16 @@ pub(crate) mod simulated {
     }
 
     thread_local! {
-        static DOORS: RefCell<Option<Arc<dyn Doors>>> = const { RefCell::new(None) };
+        static IO: RefCell<Option<Arc<dyn Io>>> = const { RefCell::new(None) };
     }
 
-    /// From now on passes on this thread use these doors; `None`: the real ones.
+    /// From now on passes on this thread use this I/O, or real I/O if it is `None`.
     #[cfg(any(test, feature = "sim"))]
-    pub fn install(doors: Option<Arc<dyn Doors>>) {
-        DOORS.set(doors);
+    pub fn install(io: Option<Arc<dyn Io>>) {
+        IO.set(io);
     }
 
-    pub(super) fn doors() -> Option<Arc<dyn Doors>> {
-        DOORS.with_borrow(Clone::clone)
+    pub(super) fn io() -> Option<Arc<dyn Io>> {
+        IO.with_borrow(Clone::clone)
     }
 }

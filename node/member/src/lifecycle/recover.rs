@@ -12,10 +12,10 @@
 //! Must not know: who decides that a quorum is lost.
 
 use crate::driver::history::HISTORY_DIR;
-use crate::life::directory::newest_voters;
-use crate::life::error::LifeError;
-use crate::life::genesis::WAL_DIR;
-use crate::life::{Idle, Lifecycle};
+use crate::lifecycle::directory::newest_voters;
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::genesis::WAL_DIR;
+use crate::lifecycle::{Idle, Lifecycle};
 use crate::types::{AdminError, Recover, RequestError};
 use quorate_kv as kv;
 use quorate_storage::{Identity, Verdict, Wal, WalOptions};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 impl Lifecycle {
     /// Stays out, until `Recover` or `Join` gives the directory a part in the new epoch.
-    pub(super) fn stay_fenced(&mut self, identity: Identity) -> Result<Idle, LifeError> {
+    pub(super) fn stay_fenced(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
         let (epoch, told) = (identity.epoch, self.config.epoch);
         tracing::warn!(
             member = %identity.member_id,
@@ -36,8 +36,8 @@ impl Lifecycle {
     }
 
     /// etcd's `--force-new-cluster`: begins the next epoch without waiting for `Recover`.
-    pub(super) fn force_new_cluster(&mut self) -> Result<(), LifeError> {
-        let refused = |why| LifeError::Failed(format!("--force-new-cluster: {why}"));
+    pub(super) fn force_new_cluster(&mut self) -> Result<(), LifecycleError> {
+        let refused = |why| LifecycleError::Failed(format!("--force-new-cluster: {why}"));
         let Some(identity) = self.dir.identity().filter(|it| !it.removed && !it.stale) else {
             return Err(refused(
                 "this directory holds no member that could go on; check --data-dir".to_owned(),

@@ -7,9 +7,9 @@
 
 use crate::driver::history::{DAMAGED_HISTORY_DIR, HISTORY_DIR, forget_damaged, set_history_aside};
 use crate::driver::receiving::decode_meta;
-use crate::life::epoch;
-use crate::life::error::LifeError;
-use crate::life::genesis::WAL_DIR;
+use crate::lifecycle::epoch;
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::genesis::WAL_DIR;
 use quorate_base::env::Disk;
 use quorate_kv as kv;
 use quorate_raft::{
@@ -61,7 +61,7 @@ impl Directory {
 
     /// Opens the log, unless it is damaged and nobody could repair it: that is decided before
     /// anything is changed.
-    pub fn open_log(&self, options: WalOptions) -> Result<(Wal, Recovered), LifeError> {
+    pub fn open_log(&self, options: WalOptions) -> Result<(Wal, Recovered), LifecycleError> {
         let examined = Wal::examine(Arc::clone(&self.disk), WAL_DIR, options)?;
         if examined.recovered().verdict == Verdict::Corrupt {
             self.check_repairable(&examined)?;
@@ -77,7 +77,7 @@ impl Directory {
         options: Options,
         wal: &mut Wal,
         mut recovered: Recovered,
-    ) -> Result<(kv::Store, Restored), LifeError> {
+    ) -> Result<(kv::Store, Restored), LifecycleError> {
         let (store, opened, state_is_lost) = self.open_history(disk, options, &recovered)?;
         if let Some(installed) = &opened.installed {
             follow_snapshot(wal, &mut recovered, installed)?;
@@ -91,10 +91,10 @@ impl Directory {
 
     /// A log that is damaged where it had been synced can only be repaired with others: the only
     /// voter halts before anything is changed (N6).
-    fn check_repairable(&self, examined: &Examined) -> Result<(), LifeError> {
+    fn check_repairable(&self, examined: &Examined) -> Result<(), LifecycleError> {
         let damage = examined.damage().join("; ");
         if !self.has_other_voters(examined.recovered()) {
-            return Err(LifeError::SingleVoterDamaged { damage });
+            return Err(LifecycleError::SingleVoterDamaged { damage });
         }
         tracing::error!(
             damage,
@@ -121,7 +121,7 @@ impl Directory {
         disk: &Arc<dyn Disk>,
         options: Options,
         recovered: &Recovered,
-    ) -> Result<(kv::Store, Opened, bool), LifeError> {
+    ) -> Result<(kv::Store, Opened, bool), LifecycleError> {
         let base = recovered.base.as_ref();
         let base = base.map_or(LogIndex(0), |base| base.last.index);
         let open = || kv::Store::open(Arc::clone(disk), HISTORY_DIR, options);
@@ -154,7 +154,7 @@ impl Directory {
         };
         let lost = base > LogIndex(0);
         if lost && !self.has_other_voters(recovered) {
-            return Err(LifeError::SingleVoterWithoutState { damage });
+            return Err(LifecycleError::SingleVoterWithoutState { damage });
         }
         mark!("history: rebuilt from the log", !lost);
         let from = if lost { "a snapshot" } else { "the log" };
@@ -216,9 +216,9 @@ pub fn follow_snapshot(
     wal: &mut Wal,
     recovered: &mut Recovered,
     installed: &Installed,
-) -> Result<(), LifeError> {
+) -> Result<(), LifecycleError> {
     let meta = decode_meta(&installed.meta).ok_or_else(|| {
-        LifeError::Failed("the installed snapshot has no readable position".to_owned())
+        LifecycleError::Failed("the installed snapshot has no readable position".to_owned())
     })?;
     let base = recovered
         .base

@@ -22,9 +22,9 @@ use crate::driver::disk::LogInUse;
 use crate::driver::event::Event;
 use crate::driver::history::set_history_aside;
 use crate::driver::shared::Shared;
-use crate::life::epoch::is_fenced;
-use crate::life::error::LifeError;
-use crate::life::genesis::{GenesisError, NewMember};
+use crate::lifecycle::epoch::is_fenced;
+use crate::lifecycle::error::LifecycleError;
+use crate::lifecycle::genesis::{GenesisError, NewMember};
 use crate::metrics::Metrics;
 use crate::peer::url::authority;
 use crate::transport::{Dialer, Transport};
@@ -96,7 +96,7 @@ pub enum Idle {
 }
 
 impl Lifecycle {
-    pub fn run(&mut self) -> Result<(), LifeError> {
+    pub fn run(&mut self) -> Result<(), LifecycleError> {
         if self.config.force_new_cluster {
             self.force_new_cluster()?;
         }
@@ -148,13 +148,13 @@ impl Lifecycle {
                     }
                     Ended::HistoryLost(reason) => {
                         set_history_aside(&*self.env.disk)?;
-                        return Err(LifeError::Failed(format!(
+                        return Err(LifecycleError::Failed(format!(
                             "{reason}. The history was set aside: start the member again, and it is \
                              rebuilt with the help of the others"
                         )));
                     }
                     Ended::Swapped(error) => return Err(error.into()),
-                    Ended::Failed(reason) => return Err(LifeError::Failed(reason)),
+                    Ended::Failed(reason) => return Err(LifecycleError::Failed(reason)),
                 },
             };
             match idle {
@@ -193,7 +193,7 @@ impl Lifecycle {
     }
 
     /// Answers admin calls until one of them gives this node an identity.
-    pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifeError> {
+    pub fn wait(&mut self, refusal: &RequestError) -> Result<Idle, LifecycleError> {
         let mut batch = Vec::new();
         loop {
             // Looked at first: then all that its thread has reported is in this batch, and no
@@ -209,7 +209,7 @@ impl Lifecycle {
                         done.send(());
                         return Ok(Idle::Stopped);
                     }
-                    Event::Failed(reason) => return Err(LifeError::Failed(reason)),
+                    Event::Failed(reason) => return Err(LifecycleError::Failed(reason)),
                     Event::Input(Input::Admin(AdminCall::Bootstrap { bootstrap, reply }))
                         if self.dir.identity().is_none() =>
                     {
@@ -263,12 +263,12 @@ impl Lifecycle {
         &self,
         result: Result<(), AdminError>,
         reply: AdminReply<()>,
-    ) -> Result<bool, LifeError> {
+    ) -> Result<bool, LifecycleError> {
         if let Err(error) = &result
             && self.dir.is_in_doubt()
         {
             reply.send(Err(RequestError::Stopped.into()));
-            return Err(LifeError::Failed(error.to_string()));
+            return Err(LifecycleError::Failed(error.to_string()));
         }
         let is_member = result.is_ok();
         reply.send(result);
@@ -277,7 +277,7 @@ impl Lifecycle {
 
     /// A peer has refused this directory (W7, C12): it may have voted or acknowledged what it has
     /// forgotten, so nothing of it reaches a peer again. The process stays up and says so.
-    fn stay_out(&mut self, identity: Identity) -> Result<Idle, LifeError> {
+    fn stay_out(&mut self, identity: Identity) -> Result<Idle, LifecycleError> {
         tracing::error!(
             member = %identity.member_id,
             start = identity.incarnation,

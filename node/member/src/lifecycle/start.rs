@@ -8,9 +8,9 @@ use crate::driver::disk::DiskThread;
 use crate::driver::history::History;
 use crate::driver::timed::TimedDisk;
 use crate::driver::{Driver, Ended};
-use crate::life::Lifecycle;
-use crate::life::directory::Directory;
-use crate::life::error::LifeError;
+use crate::lifecycle::Lifecycle;
+use crate::lifecycle::directory::Directory;
+use crate::lifecycle::error::LifecycleError;
 use crate::transport::Local;
 use quorate_base::env::Disk;
 use quorate_raft::{Config, Node};
@@ -27,7 +27,7 @@ const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 const CORE_READS_MAX: usize = 1024;
 
 impl Lifecycle {
-    pub(super) fn run_member(&mut self, identity: Identity) -> Result<Ended, LifeError> {
+    pub(super) fn run_member(&mut self, identity: Identity) -> Result<Ended, LifecycleError> {
         let directory = Directory {
             disk: Arc::clone(&self.env.disk),
             identity,
@@ -50,13 +50,13 @@ impl Lifecycle {
         let log_found = last.unwrap_or(restored.snapshot.last.index);
         let seed = self.env.rng.next_u64();
         let raft = Node::new(self.raft_config(&identity, seed), restored)
-            .map_err(LifeError::Contradiction)?;
+            .map_err(LifecycleError::Contradiction)?;
         let core = Core::new(self.core_config(&identity), raft, store);
         self.transport.identify(Some(self.local(&identity)));
         let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
         let clock = Arc::clone(&shared.clock);
         let disk = DiskThread::start(wal, Arc::clone(&shared.turns), clock, Arc::clone(&metrics))
-            .map_err(LifeError::Thread)?;
+            .map_err(LifecycleError::Thread)?;
         self.log_in_use = disk.log_in_use();
         let history = History {
             disk: history_disk,

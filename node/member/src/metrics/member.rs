@@ -5,7 +5,7 @@
 use prometheus::{Histogram, IntCounter, IntGauge};
 
 families! {
-    pub struct ReplicaMetrics {
+    pub struct MemberMetrics {
         pub leader_changes: counter "etcd_server_leader_changes_seen_total"
             "Changes of the leader seen.";
         pub proposals_pending: gauge "etcd_server_proposals_pending"
@@ -88,7 +88,7 @@ impl ApplyTimes {
     }
 }
 
-impl ReplicaMetrics {
+impl MemberMetrics {
     /// The histograms of applying; their series exist from then on.
     pub fn apply_times(&self) -> ApplyTimes {
         let of = |op: &str, success: &str| {
