@@ -94,10 +94,20 @@ where
         fields.insert("ts".into(), time.into());
         let line = metadata.line().unwrap_or_default();
         let file = metadata.file().unwrap_or_default();
-        let short = file.rsplit_once("src/").map_or(file, |(_, short)| short);
-        fields.insert("caller".into(), format!("{short}:{line}").into());
+        fields.insert(
+            "caller".into(),
+            format!("{}:{line}", short_path(file)).into(),
+        );
         event.record(&mut Fields(&mut fields));
         writeln!(writer, "{}", serde_json::Value::Object(fields))
+    }
+}
+
+/// Shortens the path of a source file. A crate inside `node` keeps its name: `kv/store.rs`.
+fn short_path(file: &str) -> String {
+    match file.strip_prefix("node/") {
+        Some(inside) => inside.replacen("src/", "", 1),
+        None => file.rsplit("src/").next().unwrap_or(file).to_owned(),
     }
 }
 
@@ -142,5 +152,17 @@ impl Visit for Fields<'_> {
 
     fn record_bool(&mut self, field: &Field, value: bool) {
         self.insert(field, value.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::short_path;
+
+    #[test]
+    fn the_caller_of_a_log_line_names_its_layer() {
+        assert_eq!(short_path("node/kv/src/store.rs"), "kv/store.rs");
+        assert_eq!(short_path("node/src/server/mod.rs"), "server/mod.rs");
+        assert_eq!(short_path("/cargo/src/h2/src/proto/go.rs"), "proto/go.rs");
     }
 }

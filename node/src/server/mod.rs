@@ -180,7 +180,7 @@ impl Worker {
             tasks.spawn(async move { context.settings.watch(&stop).await });
             let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
             tasks.spawn(async move {
-                stop.run_until_cancelled(spans::export(context.spans.as_ref()))
+                stop.run_until_cancelled(grpc::spans::export(context.spans.as_ref()))
                     .await
             });
             for listener in acceptor.listeners.clients {

@@ -4,12 +4,31 @@
 //! May assume: an entry comes here only when it is committed. Must not know: how it got there.
 
 use crate::core::Core;
-use crate::core::backlog::Retained;
 use quorate_kv::{Applied, Fatal, OpKind, RequestId, Response};
-use quorate_raft::{Entry, EntryId, LogIndex, Payload, mark};
+use quorate_raft::{Entry, EntryId, Payload, Term, mark};
 
 /// Entries applied before the loop looks at its inbox again.
 const APPLY_BATCH_MAX: usize = 1024;
+
+pub struct ApplyState {
+    /// The highest term among the applied entries.
+    term: Term,
+    /// Applying waits until the state on disk has caught up.
+    paused: bool,
+}
+
+impl ApplyState {
+    pub const fn new(term: Term) -> Self {
+        Self {
+            term,
+            paused: false,
+        }
+    }
+
+    pub const fn term(&self) -> Term {
+        self.term
+    }
+}
 
 impl Core {
     pub fn has_committed(&self) -> bool {
@@ -58,12 +77,12 @@ impl Core {
                     answers.push((request.counter, applied));
                 }
             }
-            if entry.id.term > self.applied_term {
-                self.applied_term = entry.id.term;
+            if entry.id.term > self.applying.term {
+                self.applying.term = entry.id.term;
                 self.proposals.term_applied(entry.id.term);
             }
             self.counts.applied += 1;
-            self.retained.push(&entry);
+            self.retention.push(&entry);
         }
         // First: entries that are applied ahead of the log on disk may stand where it held others.
         self.allow_durable();
@@ -71,9 +90,7 @@ impl Core {
         self.follow_leases();
         self.reads.applied(self.applied().index);
         for (counter, applied) in answers {
-            if self.own == Some(counter) {
-                self.own = None;
-            }
+            self.own.applied(counter);
             self.own_command_applied(counter, &applied);
             self.proposals.answer(counter, Ok(applied));
         }
@@ -85,8 +102,8 @@ impl Core {
     fn pauses(&mut self) -> bool {
         let store = self.store();
         let (paused, unsynced_bytes) = (store.log().is_over_limit(), store.log().tail_bytes());
-        if paused != self.apply_paused {
-            self.apply_paused = paused;
+        if paused != self.applying.paused {
+            self.applying.paused = paused;
             let waiting_bytes = self.to_apply.bytes();
             if paused {
                 tracing::warn!(
@@ -127,56 +144,6 @@ impl Core {
         }
     }
 
-    /// Lets Raft forget entries beyond what is kept for followers that lag.
-    fn maybe_trim(&mut self) {
-        let (entries_max, bytes_max) = (self.config.catchup_entries, self.config.catchup_bytes_max);
-        if !self.retained.is_beyond(entries_max, bytes_max) {
-            return;
-        }
-        let lacked = self.lacked_by_peers();
-        if let Some(target) = self.retained.trim(entries_max, bytes_max, lacked) {
-            self.raft.trim(target);
-            self.trimmed = target;
-            self.maybe_release();
-        }
-    }
-
-    /// The first entry that a peer lacks which was heard of lately. One that receives a snapshot
-    /// will lack whatever was written since that was taken.
-    fn lacked_by_peers(&self) -> LogIndex {
-        let (status, ticks_max) = (
-            self.raft.status(),
-            self.config.election_ms / self.config.tick_ms,
-        );
-        let present = status.peers.iter().filter(|peer| {
-            let silent_ticks = peer.silent_ticks.map(u64::from);
-            silent_ticks.is_some_and(|ticks| ticks < ticks_max)
-        });
-        let lacked = present.map(|peer| {
-            if peer.snapshotting {
-                LogIndex(0)
-            } else {
-                peer.matched.next()
-            }
-        });
-        lacked.min().unwrap_or(LogIndex(u64::MAX))
-    }
-
-    /// Lets the disk forget what is trimmed and contained in the durable state (W10).
-    pub(super) fn maybe_release(&mut self) {
-        let up_to = self.trimmed.min(self.store().log().synced().index);
-        if up_to > self.released {
-            self.released = up_to;
-            self.effects.release = Some(up_to);
-        }
-    }
-
-    /// The log begins behind `last`.
-    pub(super) fn log_replaced(&mut self, last: EntryId) {
-        self.retained = Retained::default();
-        self.trimmed = last.index;
-    }
-
     /// Another state has taken the place of the one that ended with `before`, and is served. What
     /// it contains is applied, however it came there.
     pub fn state_replaced(&mut self, before: EntryId) {
@@ -184,7 +151,7 @@ impl Core {
         let last = self.applied();
         if last.index > before.index {
             self.to_apply.skip_to(last.index);
-            self.applied_term = self.applied_term.max(last.term);
+            self.applying.term = self.applying.term.max(last.term);
             self.proposals.snapshot_installed(last.term);
             self.reads.applied(last.index);
         }

@@ -1,6 +1,5 @@
-//! Committed entries on both sides of applying, with their sizes. Those that wait: applying may
-//! pause while the state on disk catches up, and nothing may grow without bound meanwhile. Those
-//! that are applied and stay in memory for followers that lag.
+//! Committed entries that wait to be applied, with their sizes. Applying can pause while the state
+//! on disk catches up, so the backlog needs a bound.
 //!
 //! Must not know: why applying pauses.
 
@@ -71,59 +70,7 @@ impl Backlog {
     }
 }
 
-/// Entries beyond the bound that are dropped together: trimming has a price per call.
-const TRIM_STEP: usize = 512;
-
-/// Entries applied and kept in memory, oldest first, with their sizes.
-#[derive(Default)]
-pub struct Retained {
-    entries: VecDeque<(LogIndex, usize)>,
-    bytes: usize,
-}
-
-impl Retained {
-    /// Entries that were applied in an earlier life are kept like others.
-    pub fn since(first: LogIndex, applied: LogIndex) -> Self {
-        let entries = (first.0..=applied.0).map(|index| (LogIndex(index), 0));
-        Self {
-            entries: entries.collect(),
-            bytes: 0,
-        }
-    }
-
-    pub fn push(&mut self, entry: &Entry) {
-        let bytes = payload_bytes(entry);
-        self.entries.push_back((entry.id.index, bytes));
-        self.bytes += bytes;
-    }
-
-    /// Whether there is so much beyond the bounds that it is worth a [`Retained::trim`].
-    pub fn is_beyond(&self, entries_max: usize, bytes_max: usize) -> bool {
-        self.entries.len() >= entries_max + TRIM_STEP || self.bytes > bytes_max
-    }
-
-    /// Forgets what is beyond the bounds; returns the last index forgotten. From the first index on
-    /// that is still wanted only the bytes count: whoever is brought up to date would else lack
-    /// again what was written meanwhile.
-    pub fn trim(
-        &mut self,
-        entries_max: usize,
-        bytes_max: usize,
-        wanted: LogIndex,
-    ) -> Option<LogIndex> {
-        let mut forgotten = None;
-        while let Some((index, bytes)) = self.entries.front().copied()
-            && (self.bytes > bytes_max || self.entries.len() > entries_max && index < wanted)
-        {
-            self.entries.pop_front();
-            self.bytes -= bytes;
-            forgotten = Some(index);
-        }
-        forgotten
-    }
-}
-
-fn payload_bytes(entry: &Entry) -> usize {
+pub fn payload_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         Payload::Empty => 0,
         Payload::Command(command) => command.len(),
@@ -158,21 +105,5 @@ mod tests {
         }
         assert!(backlog.pop().is_some());
         assert!(!backlog.is_full(), "half is applied");
-    }
-
-    #[test]
-    fn what_a_peer_still_lacks_is_bounded_by_its_bytes_alone() {
-        let last = 3 * TRIM_STEP as u64;
-        let mut retained = Retained::since(LogIndex(1), LogIndex(last));
-        assert!(retained.is_beyond(10, 100));
-        assert_eq!(retained.trim(10, 100, LogIndex(0)), None);
-        assert_eq!(retained.trim(10, 100, LogIndex(8)), Some(LogIndex(7)));
-        retained.bytes = 101;
-        let all = Some(LogIndex(last));
-        assert_eq!(
-            retained.trim(10, 100, LogIndex(8)),
-            all,
-            "they hold no byte"
-        );
     }
 }

@@ -30,7 +30,7 @@ impl Core {
     /// Begins a change; `None`: it is in force already.
     pub(super) fn start(&mut self, request: &MemberRequest) -> Result<Option<Step>, Held> {
         // Whatever earlier leaders have left must be applied, or the checks would be blind to it.
-        if self.applied_term != self.raft.term() {
+        if self.applying.term() != self.raft.term() {
             return Err(Held::Later);
         }
         let MemberRequest { caller, change } = request;
@@ -296,7 +296,7 @@ impl Core {
 
     /// Connected for long enough to count in etcd's rules; we always are to ourselves.
     fn is_connected(&self, id: u64) -> bool {
-        let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.now_ms;
+        let old_enough = |since: &u64| since + CONNECTION_AGE_MS_MIN <= self.time.ms();
         id == self.id() || self.connected.get(&id).is_some_and(old_enough)
     }
 }

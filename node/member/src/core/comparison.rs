@@ -68,10 +68,13 @@ impl Core {
                 self.effects.send.push((by, answer));
             }
         }
-        let is_due = self.comparison.due_ms.is_some_and(|ms| ms <= self.now_ms);
+        let is_due = self
+            .comparison
+            .due_ms
+            .is_some_and(|ms| ms <= self.time.ms());
         if is_due && applied.term == self.raft.term() {
             // Again soon, unless the answers settle it.
-            self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
+            self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
             let (index, awaited) = (applied.index, &mut self.comparison.awaited);
             let others = self.members.iter().map(|member| member.id);
             *awaited = others.filter(|id| *id != self.raft.id().0).collect();
@@ -86,7 +89,7 @@ impl Core {
         // Whoever agrees with a majority cannot be outvoted.
         if self.comparison.awaited.is_empty() || is_equal && self.agrees_with_most() {
             let next_ms = self.config.comparison.every_ms;
-            self.comparison.due_ms = next_ms.map(|ms| self.now_ms.saturating_add(ms));
+            self.comparison.due_ms = next_ms.map(|ms| self.time.ms().saturating_add(ms));
         }
         if is_equal {
             mark!("comparison: two members agree");
@@ -120,7 +123,7 @@ impl Core {
             return;
         }
         // Should the proposal be lost, the next comparison repeats it.
-        self.comparison.due_ms = Some(self.now_ms + self.config.election_ms);
+        self.comparison.due_ms = Some(self.time.ms() + self.config.election_ms);
         self.propose_unawaited(&Caller::NODE, Op::Alarm { alarm, raised });
     }
 }

@@ -11,6 +11,38 @@ use quorate_kv::{Caller, Command, MemberOp, Op, RequestId};
 use quorate_raft::LogIndex;
 use std::sync::Arc;
 
+/// The member's own proposals count from here. The counters of clients never get this far.
+const OWN_COUNTERS: u64 = 1 << 63;
+
+/// The proposals and calls that the member makes itself.
+pub struct OwnProposals {
+    last_counter: u64,
+    /// The counter of the pending proposal that publishes this member's name and URLs.
+    publishing: Option<u64>,
+}
+
+impl OwnProposals {
+    pub const fn new(first_counter: u64) -> Self {
+        Self {
+            last_counter: OWN_COUNTERS | first_counter,
+            publishing: None,
+        }
+    }
+
+    pub const fn next_counter(&mut self) -> u64 {
+        self.last_counter += 1;
+        self.last_counter
+    }
+
+    pub fn is_publishing(&self, counter: u64) -> bool {
+        self.publishing == Some(counter)
+    }
+
+    pub fn applied(&mut self, counter: u64) {
+        self.publishing.take_if(|pending| *pending == counter);
+    }
+}
+
 impl Core {
     /// Promotes a learner that was added to become a voter, once it has caught up.
     pub(super) fn promote_late_voter(&mut self) {
@@ -34,7 +66,7 @@ impl Core {
                     caller: Caller::NODE,
                     change: MemberChange::Promote { id, expected },
                 },
-                since_ms: self.now_ms,
+                since_ms: self.time.ms(),
             });
         }
     }
@@ -42,8 +74,10 @@ impl Core {
     /// What the node itself has to say through the log: this member's name and client URLs.
     pub(super) fn propose_own(&mut self) {
         // One that has expired or was refused is tried again.
-        self.own = self.own.take_if(|own| self.proposals.contains(*own));
-        if self.own.is_some() || self.raft.leader().is_none() || self.stopping {
+        self.own
+            .publishing
+            .take_if(|counter| !self.proposals.contains(*counter));
+        if self.own.publishing.is_some() || self.raft.leader().is_none() || self.stopping {
             return;
         }
         let (id, name, urls) = (self.id(), &self.config.name, &self.config.client_urls);
@@ -58,16 +92,15 @@ impl Core {
             name: name.clone(),
             client_urls: urls.clone(),
         };
-        self.own = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
+        self.own.publishing = Some(self.propose_unawaited(&Caller::NODE, Op::Member(op)));
     }
 
     /// Proposes a command for which no client waits; returns our counter of it.
     pub(super) fn propose_unawaited(&mut self, caller: &Caller, op: Op) -> u64 {
-        self.next_own += 1;
-        let counter = self.next_own;
+        let counter = self.own.next_counter();
         let command = self.own_command(counter, caller, op);
         self.proposals
-            .add(counter, command, Waiter::Nobody, self.now_ms);
+            .add(counter, command, Waiter::Nobody, self.time.ms());
         counter
     }
 

@@ -24,7 +24,7 @@ impl Core {
         let leads = self.leads_in(term);
         if leads && !self.is_overloaded() && self.forwarded.has_room() {
             for (counter, mut command) in commands {
-                stamp(&mut command, self.unix_ms);
+                stamp(&mut command, self.time.unix_ms());
                 self.forwarded.push(ForwardedProposal {
                     from,
                     term,
@@ -45,7 +45,7 @@ impl Core {
 
     pub(super) fn tell_commits_at_once(&mut self, follower: u64, for_ms: u64) {
         self.announcing
-            .tell_at_once(follower, self.now_us, for_ms * 1000);
+            .tell_at_once(follower, self.time.us(), for_ms * 1000);
     }
 
     pub(super) fn leads_in(&self, term: Term) -> bool {
@@ -72,7 +72,7 @@ impl Core {
             ForwardRefusal::NotLeader => {
                 mark!("proposal: forwarded to a former leader");
                 self.proposals.mark_unsent(counters, term);
-                self.refused_in = Some(term);
+                self.leader.rejected(term);
                 return;
             }
             ForwardRefusal::Busy => RequestError::TooManyRequests,
@@ -113,7 +113,7 @@ impl Core {
         let waiting = self.forwarded.len() + self.proposals.unsent_len();
         if !self
             .batching
-            .is_due(waiting, self.raft.commit(), self.now_us)
+            .is_due(waiting, self.raft.commit(), self.time.us())
         {
             mark!("proposal: waits for the batch before it", waiting > 0);
             return;
@@ -123,13 +123,15 @@ impl Core {
         self.propose_unsent();
         if self.raft.last() != before {
             self.batching
-                .proposed(self.raft.last().index, waiting, self.now_us);
+                .proposed(self.raft.last().index, waiting, self.time.us());
         }
     }
 
     pub(super) fn propose_unsent(&mut self) {
         while self.proposals.has_unsent() {
-            let batch = self.proposals.unsent(PROPOSE_BYTES_MAX, Some(self.unix_ms));
+            let batch = self
+                .proposals
+                .unsent(PROPOSE_BYTES_MAX, Some(self.time.unix_ms()));
             let (counters, mut commands): (Vec<u64>, Vec<Arc<[u8]>>) = batch.into_iter().unzip();
             match self.raft.propose(&mut commands, &mut self.out) {
                 Ok(_) => {
@@ -187,7 +189,7 @@ impl Core {
             return;
         };
         let term = self.raft.term();
-        if self.refused_in == Some(term) {
+        if self.leader.is_rejecting(term) {
             return;
         }
         while self.proposals.has_unsent() && self.connected.contains_key(&leader.0) {

@@ -7,7 +7,7 @@
 //! office over first. The only voter has nobody to ask.
 //! Must not know: which bytes are damaged, how a snapshot travels.
 
-use crate::core::{Core, Healing};
+use crate::core::Core;
 use crate::peer::PeerMessage;
 use crate::types::CanStop;
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
@@ -15,6 +15,13 @@ use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotWanted, mark};
 /// First pause between two requests for a history, ms; doubles up to the maximum.
 const ASK_MS_MIN: u64 = 1_000;
 const ASK_MS_MAX: u64 = 256_000;
+
+/// A member that knows of damage to its history.
+#[derive(Debug)]
+pub struct Healing {
+    ask_ms: u64,
+    pause_ms: u64,
+}
 
 impl Core {
     pub fn maybe_heal(&mut self) {
@@ -29,7 +36,7 @@ impl Core {
             }
             return;
         };
-        let (now_ms, is_alone) = (self.now_ms, self.is_only_voter());
+        let (now_ms, is_alone) = (self.time.ms(), self.is_only_voter());
         if self.healing.is_none() {
             if is_alone {
                 tracing::error!(

@@ -21,7 +21,7 @@ impl Core {
         };
         match self.raft.transfer_leadership(to, &mut self.out) {
             Ok(()) => {
-                let since_ms = self.now_ms;
+                let since_ms = self.time.ms();
                 self.calls.transfer = Some(RunningTransfer {
                     to,
                     reply,

@@ -114,13 +114,13 @@ impl Core {
         self.counts.leases_ended += changes.iter().filter(|(_, it)| it.is_none()).count() as u64;
         if let Some(timers) = &mut self.leases.timers {
             for (id, lease) in changes {
-                timers.set(id, lease, self.now_ms);
+                timers.set(id, lease, self.time.ms());
             }
             return;
         }
         let timers = self.leases.timers.insert(LeaseTimers::default());
         for (id, lease) in self.store.reader().leases() {
-            timers.set(id, Some(lease), self.now_ms);
+            timers.set(id, Some(lease), self.time.ms());
         }
     }
 
@@ -142,7 +142,7 @@ impl Core {
             self.leases
                 .timers
                 .as_mut()?
-                .take_over(self.now_ms, grace_ms);
+                .take_over(self.time.ms(), grace_ms);
             self.leases.led = Some(term);
         }
         self.leases.timers.as_mut()
@@ -153,7 +153,7 @@ impl Core {
         term: Term,
         questions: Vec<LeaseQuestion>,
     ) -> Vec<Option<u64>> {
-        let (now_ms, mut timers) = (self.now_ms, self.own_timers(term));
+        let (now_ms, mut timers) = (self.time.ms(), self.own_timers(term));
         let answer = |LeaseQuestion { id, renews }| {
             if renews {
                 timers.as_mut()?.renew(LeaseId(id), now_ms)
@@ -169,7 +169,7 @@ impl Core {
         if self.leads() && self.leases.has_backlog && self.all_keep_up() {
             self.checkpoint_leases();
         }
-        let (leases, now_us) = (&mut self.leases, self.now_us);
+        let (leases, now_us) = (&mut self.leases, self.time.us());
         if leases.due_us().is_some_and(|due_us| now_us < due_us) {
             return;
         }
@@ -203,9 +203,8 @@ impl Core {
 
     fn ask_leader(&mut self, leader: u64, questions: Vec<LeaseQuestion>, replies: Vec<LeaseReply>) {
         let (term, (passed, barrier)) = (self.raft.term(), Reply::channel());
-        self.reads.add(passed, self.now_ms);
-        self.next_own += 1;
-        let call = self.next_own;
+        self.reads.add(passed, self.time.ms());
+        let call = self.own.next_counter();
         let answers = if self.leads() {
             Some(self.answer_leases(term, questions))
         } else {
@@ -219,7 +218,7 @@ impl Core {
         };
         let asked = Asked {
             term,
-            since_ms: self.now_ms,
+            since_ms: self.time.ms(),
             replies,
             answers,
             barrier,
@@ -228,7 +227,7 @@ impl Core {
     }
 
     pub(super) fn tick_leases(&mut self) {
-        let oldest_ms = self.now_ms.saturating_sub(self.config.election_ms);
+        let oldest_ms = self.time.ms().saturating_sub(self.config.election_ms);
         self.leases
             .asked
             .retain(|_, asked| asked.since_ms >= oldest_ms);
@@ -244,7 +243,7 @@ impl Core {
         if self.awaits_checkpoint() && !is_next {
             return;
         }
-        let (now_ms, reader) = (self.now_ms, self.store.reader());
+        let (now_ms, reader) = (self.time.ms(), self.store.reader());
         let Some(timers) = self.own_timers(self.raft.term()) else {
             return;
         };
@@ -266,7 +265,7 @@ impl Core {
         let (seen, remaining) = (self.applied().index, due.clone());
         let op = Op::Lease(LeaseOp::Checkpoint { seen, remaining });
         let command = Command {
-            stamp_ms: self.unix_ms,
+            stamp_ms: self.time.unix_ms(),
             ..Command::new(RequestId::default(), op)
         };
         if let Ok(entry) = self

@@ -97,7 +97,7 @@ impl Core {
             return;
         }
         self.calls.next += 1;
-        let since_ms = self.now_ms;
+        let since_ms = self.time.ms();
         let call = LocalCall {
             request,
             reply,
@@ -120,7 +120,7 @@ impl Core {
         self.calls.queue.push_back(Requested {
             origin,
             request,
-            since_ms: self.now_ms,
+            since_ms: self.time.ms(),
         });
     }
 
@@ -156,7 +156,7 @@ impl Core {
                 }
                 Err(Held::Later) => {
                     let patience_ms = PENDING_ELECTIONS * self.config.election_ms;
-                    if requested.since_ms + patience_ms > self.now_ms {
+                    if requested.since_ms + patience_ms > self.time.ms() {
                         self.calls.queue.push_front(requested);
                         break;
                     }
@@ -173,7 +173,7 @@ impl Core {
         let Some(leader) = self.raft.leader() else {
             return;
         };
-        if !leads && (!self.connected.contains_key(&leader.0) || self.refused_in == Some(term)) {
+        if !leads && (!self.connected.contains_key(&leader.0) || self.leader.is_rejecting(term)) {
             return;
         }
         let mut messages = Vec::new();
@@ -184,7 +184,7 @@ impl Core {
             local.state = LocalState::Sent { leader, term };
             let request = local.request.clone();
             if leads {
-                let (origin, since_ms) = (Origin::Local(call), self.now_ms);
+                let (origin, since_ms) = (Origin::Local(call), self.time.ms());
                 self.calls.queue.push_back(Requested {
                     origin,
                     request,
@@ -279,7 +279,7 @@ impl Core {
             // A definite "no": it goes to whoever leads next.
             Err(CallRefusal::NotLeader) => {
                 if let LocalState::Sent { term, .. } = local.state {
-                    self.refused_in = Some(term);
+                    self.leader.rejected(term);
                 }
                 local.state = LocalState::Unsent;
             }
@@ -359,7 +359,7 @@ impl Core {
     }
 
     pub(super) fn expire_calls(&mut self, ms_max: u64) {
-        let now_ms = self.now_ms;
+        let now_ms = self.time.ms();
         // A command that has expired, or was never proposed, holds nobody up. Who waits for it
         // hears of a timeout.
         if let Some(Active {

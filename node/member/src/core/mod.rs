@@ -1,11 +1,11 @@
-//! A member as a function: inputs and the time in, effects out.
+//! The single-threaded core of a member: it receives inputs and the time, and returns effects.
 //!
-//! Whoever drives it hands in inputs and ticks, ends a turn, and carries out the effects: what is
-//! to be persisted first, then messages, then applying. Must not know: threads, sockets, files,
-//! clocks.
+//! The driver passes in inputs and ticks, ends the turn, and carries out the effects in order:
+//! writes to the log, then messages, then applying. The core starts no thread, opens no socket and
+//! reads no clock. It is not a pure function, because it owns the state machine, which reads the
+//! disk, and it completes requests through channels.
 //!
-//! Reading order: `input` and `effects`; `proposals`, `reads`, `calls`, `backlog` are who and what
-//! waits; the rest is what is done about it.
+//! Start with `input` and `effects`. `proposals`, `reads`, `calls` and `backlog` hold pending work.
 
 mod announcing;
 mod apply;
@@ -19,42 +19,53 @@ pub mod effects;
 mod forward;
 mod history;
 pub mod input;
+mod leader;
 mod leadership;
 mod lease_timers;
 mod leases;
 mod membership;
 mod message_filter;
 mod output;
+mod persistence;
 mod proposals;
 mod reads;
 mod refusals;
 mod repair;
+mod retention;
 pub mod snapshots;
+mod time;
 mod verdict;
 mod views;
 
 use crate::config::Comparing;
 use crate::core::announcing::Announcing;
-use crate::core::backlog::{Backlog, Retained};
+use crate::core::apply::ApplyState;
+use crate::core::backlog::Backlog;
 use crate::core::batching::Batching;
 use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
+use crate::core::duties::OwnProposals;
 use crate::core::effects::{Counts, Effects};
+use crate::core::history::Healing;
 use crate::core::input::Input;
+use crate::core::leader::LeaderTracker;
 use crate::core::leases::Leases;
+use crate::core::message_filter::MessageFilter;
+use crate::core::persistence::Persistence;
 use crate::core::proposals::{Forwarded, PROPOSALS_MAX, Proposals, Waiter};
 use crate::core::reads::{READS_MAX, Reads};
-use crate::core::verdict::{Said, Verdict};
+use crate::core::refusals::Refusals;
+use crate::core::repair::Repairing;
+use crate::core::retention::Retention;
+use crate::core::time::Time;
+use crate::core::verdict::Verdict;
 use crate::ids;
 use crate::peer::PeerMessage;
 use crate::types::RequestError;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Member};
-use quorate_raft::{
-    EntryId, Envelope, LogIndex, MemberId, Message, Node, Output, PersistId, ReadError, RoleKind,
-    Term,
-};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use quorate_raft::{EntryId, LogIndex, MemberId, Message, Node, Output, ReadError, RoleKind};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A learner may vote when it holds all but this many committed entries (C13).
@@ -89,153 +100,102 @@ pub struct CoreConfig {
     pub comparison: Comparing,
 }
 
-#[derive(Debug, Default)]
-struct Repairing {
-    /// Where our own proposal stands in the log.
-    proof: Option<LogIndex>,
-    ending: bool,
-}
-
-/// A member that knows of damage to its history.
-#[derive(Debug)]
-struct Healing {
-    ask_ms: u64,
-    pause_ms: u64,
-}
-
-/// One member: Raft, the state machine, and who waits for what.
+/// One member: Raft, the state machine, and the requests that wait for them.
+///
+/// Each component keeps its fields private to its own file.
 pub struct Core {
     config: CoreConfig,
     raft: Node,
     store: kv::Store,
-    /// Another state is on its way into the place of `store`, which has ended.
-    exchanging: bool,
+    time: Time,
+
+    // The output of the current turn.
     out: Output,
     effects: Effects,
     counts: Counts,
-    now_ms: u64,
-    /// The same time, finer.
-    now_us: u64,
-    /// What the machine takes for the time, ms since 1970: for what is proposed, and for nothing
-    /// that is decided here.
-    unix_ms: u64,
-    to_apply: Backlog,
-    /// Applying waits until the state on disk has caught up.
-    apply_paused: bool,
-    /// Wait until the persist they name is durable.
-    after_persist: VecDeque<(PersistId, Envelope)>,
-    /// Every persist up to here is durable.
-    durable_persist: PersistId,
+
+    // Requests.
     proposals: Proposals,
     forwarded: Forwarded,
+    own: OwnProposals,
     batching: Batching,
-    announcing: Announcing,
-    /// The leader of this term takes nothing from us: it hands over, or has stepped down and we
-    /// have not heard of its successor. It is asked again after a tick, not as fast as it refuses.
-    refused_in: Option<Term>,
     reads: Reads,
     calls: Calls,
     leases: Leases,
-    comparison: Comparison,
-    retained: Retained,
-    applied_term: Term,
-    trimmed: LogIndex,
-    /// The state may be durable up to here.
-    allowed: LogIndex,
-    released: LogIndex,
-    /// The disk was told that everything up to here is committed.
-    noted_commit: LogIndex,
+
+    // The log, from the write to the release.
+    persistence: Persistence,
+    announcing: Announcing,
+    to_apply: Backlog,
+    applying: ApplyState,
+    retention: Retention,
+
+    // Peers.
     members: Arc<[Member]>,
-    /// Peers that hear us, and since when.
+    /// The peers that receive our messages, and since when.
     connected: BTreeMap<u64, u64>,
-    /// When nobody was known to lead for the first time; `None` while somebody leads.
-    leaderless_since_ms: Option<u64>,
-    leader_since_ms: u64,
-    /// This member's removal has been applied, or most of the others say so.
+    leader: LeaderTracker,
+    filter: MessageFilter,
+    refusals: Refusals,
+    comparison: Comparison,
+
+    // The phase of this member.
+    /// `store` is closed, and another state is about to replace it.
+    exchanging: bool,
+    /// This member's removal has been applied, or a majority of the other voters reports it.
     removed: bool,
-    /// It has been a voter in this start.
+    /// It has been a voter since it started.
     was_voter: bool,
-    /// What peers that were dialled say against this member.
-    refusals: BTreeMap<u64, Said>,
-    verdict: Verdict,
-    /// Whose message was last not believed, and why.
-    disbelieved: Option<(MemberId, &'static str)>,
-    /// Who has last spoken of a term far ahead of ours.
-    far_ahead: BTreeSet<MemberId>,
     stopping: bool,
-    /// Counters of our own proposals, apart from those of the handle.
-    next_own: u64,
-    own: Option<u64>,
-    /// Set while this member fetches again what it has lost.
+    /// Set while this member fetches data that it has lost.
     repair: Option<Repairing>,
-    /// Set while damage to the history is known.
+    /// Set while the revision log is known to be damaged.
     healing: Option<Healing>,
 }
 
-/// Our own proposals count from here; those of clients never get so far.
-const OWN_COUNTERS: u64 = 1 << 63;
-
 impl Core {
     pub fn new(config: CoreConfig, raft: Node, store: kv::Store) -> Self {
-        let members: Arc<[Member]> = store.reader().members().list().into();
-        let applied = store.applied();
-        // Names of reads, calls and proposals are never used twice, in any life of this member:
-        // what was said to an earlier life answers nobody.
+        // No incarnation of this member reuses the counter of a read, call or proposal, so a
+        // response to an earlier incarnation matches no request.
         let first = ids::first_counter(config.incarnation);
-        let reads = Reads::new(first);
+        let status = raft.status();
         let mut core = Self {
-            comparison: Comparison::new(config.comparison.is_on()),
-            config,
-            raft,
-            store,
-            exchanging: false,
+            time: Time::default(),
             out: Output::default(),
             effects: Effects {
                 peers_changed: true,
                 ..Effects::default()
             },
-            to_apply: Backlog::default(),
-            apply_paused: false,
-            after_persist: VecDeque::new(),
-            durable_persist: PersistId(0),
+            counts: Counts::default(),
             proposals: Proposals::default(),
             forwarded: Forwarded::default(),
+            own: OwnProposals::new(first),
             batching: Batching::default(),
-            announcing: Announcing::default(),
-            refused_in: None,
-            reads,
+            reads: Reads::new(first),
             calls: Calls::new(first),
             leases: Leases::default(),
-            retained: Retained::default(),
-            counts: Counts::default(),
-            noted_commit: LogIndex(0),
-            applied_term: applied.term,
-            trimmed: LogIndex(0),
-            allowed: LogIndex(0),
-            released: LogIndex(0),
-            members,
+            persistence: Persistence::new(),
+            announcing: Announcing::default(),
+            to_apply: Backlog::default(),
+            applying: ApplyState::new(store.applied().term),
+            retention: Retention::new(status.first, status.applied),
+            members: store.reader().members().list().into(),
             connected: BTreeMap::new(),
-            now_ms: 0,
-            now_us: 0,
-            unix_ms: 0,
-            leaderless_since_ms: Some(0),
-            leader_since_ms: 0,
+            leader: LeaderTracker::default(),
+            filter: MessageFilter::default(),
+            refusals: Refusals::new(),
+            comparison: Comparison::new(config.comparison.is_on()),
+            exchanging: false,
             removed: false,
             was_voter: false,
-            refusals: BTreeMap::new(),
-            verdict: Verdict::TakePart,
-            disbelieved: None,
-            far_ahead: BTreeSet::new(),
             stopping: false,
-            next_own: OWN_COUNTERS | first,
-            own: None,
-            repair: None,
+            repair: raft.is_repairing().then(Repairing::default),
             healing: None,
+            config,
+            raft,
+            store,
         };
         core.was_voter = core.votes();
-        core.repair = core.raft.is_repairing().then(Repairing::default);
-        let status = core.raft.status();
-        core.retained = Retained::since(status.first, status.applied);
         core
     }
 
@@ -244,7 +204,7 @@ impl Core {
     }
 
     pub fn now_ms(&self) -> u64 {
-        self.now_ms
+        self.time.ms()
     }
 
     pub fn store(&self) -> &kv::Store {
@@ -273,7 +233,7 @@ impl Core {
 
     /// Whether this directory must never take part again.
     pub fn is_stale(&self) -> bool {
-        self.verdict == Verdict::Stale
+        self.refusals.verdict() == Verdict::Stale
     }
 
     /// Whether a read that comes now need not wait for the end of another round.
@@ -299,12 +259,12 @@ impl Core {
             } => match self.check_serves(self.is_overloaded()) {
                 Ok(()) => {
                     let waiter = Waiter::Client(reply);
-                    self.proposals.add(counter, command, waiter, self.now_ms);
+                    self.proposals.add(counter, command, waiter, self.time.ms());
                 }
                 Err(error) => reply.send(Err(error)),
             },
             Input::Read { reply } => match self.check_serves(self.reads.len() >= READS_MAX) {
-                Ok(()) => self.reads.add(reply, self.now_ms),
+                Ok(()) => self.reads.add(reply, self.time.ms()),
                 Err(error) => reply.send(Err(error)),
             },
             Input::Lease { question, reply } => match self.check_serves(false) {
@@ -367,7 +327,10 @@ impl Core {
         match message {
             PeerMessage::Raft(envelope) => {
                 let is_heard = !self.exchanging || self.is_of_leader(&envelope);
-                if is_heard && self.believes(&envelope) && self.has_room_for(&envelope.message) {
+                if is_heard
+                    && self.filter.accepts(&self.raft, &envelope)
+                    && self.has_room_for(&envelope.message)
+                {
                     self.raft.step(envelope, &mut self.out);
                 } else {
                     self.counts.dropped += 1;
@@ -433,27 +396,9 @@ impl Core {
         }
     }
 
-    /// Every persist up to here is durable.
-    pub fn persisted(&mut self, up_to: PersistId) {
-        for id in self.durable_persist.0 + 1..=up_to.0 {
-            self.raft.persisted(PersistId(id), &mut self.out);
-        }
-        self.durable_persist = self.durable_persist.max(up_to);
-        // What was applied before it was durable here waits for this, and nothing may follow it.
-        if self.allowed < self.applied().index {
-            self.allow_durable();
-        }
-    }
-
-    /// Lets the state on disk follow the log on disk (W10).
-    fn allow_durable(&mut self) {
-        self.allowed = self.raft.durable();
-        self.store().log().allow_durable(self.allowed);
-    }
-
     /// Moves the clock; [`Core::tick`] is separate, since time passes between ticks too.
     pub fn set_now_us(&mut self, now_us: u64) {
-        (self.now_us, self.now_ms) = (now_us, now_us / 1000);
+        self.time.set_us(now_us);
     }
 
     /// When a turn is wanted although nothing has arrived, apart from ticks.
@@ -468,7 +413,7 @@ impl Core {
 
     /// What the machine takes for the time, ms since 1970.
     pub fn set_unix_ms(&mut self, unix_ms: u64) {
-        self.unix_ms = unix_ms;
+        self.time.set_unix_ms(unix_ms);
     }
 
     pub fn set_connected(&mut self, connected: BTreeMap<u64, u64>) {
@@ -484,54 +429,41 @@ impl Core {
                 self.raft.campaign(&mut self.out);
             }
         }
-        self.refused_in = None;
+        self.leader.tick();
         self.weigh_refusals();
-        match (self.raft.leader(), self.leaderless_since_ms) {
-            (None, None) => self.leaderless_since_ms = Some(self.now_ms),
-            (Some(_), Some(_)) => self.leaderless_since_ms = None,
-            (None, Some(_)) | (Some(_), None) => {}
-        }
         let election_ms = self.config.election_ms;
         let ms_max = REQUEST_MS_MAX + 2 * election_ms;
-        let leaderless = self.leaderless_since_ms.is_some();
+        let leaderless = self.raft.leader().is_none();
         let unsent_ms_max = leaderless.then_some(LEADERLESS_ELECTIONS * election_ms);
         let timeout = self.timeout_error();
         let failed = self
             .proposals
-            .expire(self.now_ms, ms_max, unsent_ms_max, &timeout);
+            .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
         self.counts.proposals_failed += failed as u64;
         self.reads
-            .expire(self.now_ms, ms_max, unsent_ms_max, &timeout);
+            .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
         self.expire_calls(ms_max);
         self.promote_late_voter();
         self.propose_own();
         self.tick_leases();
         self.tick_comparison();
         self.maybe_release();
-        let commit = self.raft.durable_commit();
-        if commit.index > self.noted_commit {
-            self.noted_commit = commit.index;
-            self.effects.commit = Some(commit);
-        }
+        self.note_commit();
     }
 
     /// Which of etcd's three texts a request gets that began a full deadline ago.
     fn timeout_error(&self) -> RequestError {
         let began = self
-            .now_ms
+            .time
+            .ms()
             .saturating_sub(REQUEST_MS_MAX + 2 * self.config.election_ms);
-        if self.leader_since_ms > began {
+        if self.leader.has_changed_since(began) {
             return RequestError::TimeoutLeaderFailure;
         }
         if !self.reaches_quorum() {
             return RequestError::TimeoutConnectionLost;
         }
         RequestError::Timeout
-    }
-
-    fn leader_changed(&mut self) {
-        self.leader_since_ms = self.now_ms;
-        self.leaderless_since_ms = self.raft.leader().is_none().then_some(self.now_ms);
     }
 
     /// Ends the intake of a turn: everything unsent goes to the log or to the leader, and all
@@ -549,7 +481,7 @@ impl Core {
         if let Some(round) = self.reads.next_round() {
             match self.raft.read(round, &mut self.out) {
                 Ok(()) => {
-                    self.counts.reads += self.reads.begin(round, self.now_ms);
+                    self.counts.reads += self.reads.begin(round, self.time.ms());
                 }
                 // They wait for a leader, or for room.
                 Err(ReadError::NoLeader | ReadError::TooManyReads) => {}

@@ -38,11 +38,8 @@ impl Core {
                 .send
                 .push((envelope.to.0, PeerMessage::Raft(envelope)));
         }
-        self.after_persist.extend(after_persist);
-        while let Some((id, _)) = self.after_persist.front()
-            && *id <= self.durable_persist
-            && let Some((_, envelope)) = self.after_persist.pop_front()
-        {
+        self.persistence.hold(after_persist);
+        while let Some(envelope) = self.persistence.release() {
             self.effects
                 .send
                 .push((envelope.to.0, PeerMessage::Raft(envelope)));
@@ -69,7 +66,7 @@ impl Core {
         for ReadFloor { read, outcome } in reads {
             match outcome {
                 ReadOutcome::Floor(floor) => {
-                    let age_ms = self.reads.round_age_ms(read, self.now_ms);
+                    let age_ms = self.reads.round_age_ms(read, self.time.ms());
                     self.counts.slow_reads += u64::from(age_ms >= SLOW_READ_MS);
                     self.reads.confirm(read, floor, applied);
                 }
@@ -83,9 +80,9 @@ impl Core {
 
     pub fn take_effects(&mut self) -> Effects {
         self.leases.settle(self.raft.term());
-        let is_in_a_run = self.leads() && self.batching.is_in_a_run(self.now_us);
+        let is_in_a_run = self.leads() && self.batching.is_in_a_run(self.time.us());
         self.announcing
-            .sift(&mut self.effects.send, is_in_a_run, self.now_us);
+            .sift(&mut self.effects.send, is_in_a_run, self.time.us());
         if self.is_cut_off() {
             for (_, message) in std::mem::take(&mut self.effects.send) {
                 self.take_back(message);
@@ -115,7 +112,7 @@ impl Core {
                     Some(leader) => tracing::info!(%leader, %term, "leader"),
                     None => tracing::info!(%term, "no leader"),
                 }
-                self.leader_changed();
+                self.leader.changed(self.time.ms());
                 self.transfer_observed(*leader);
             }
             Notice::TransferAborted { to } => {

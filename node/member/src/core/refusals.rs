@@ -17,6 +17,26 @@ use crate::core::Core;
 use crate::core::verdict::{Said, Verdict, judge};
 use crate::peer::HelloRefusal;
 use quorate_raft::{MemberId, mark};
+use std::collections::BTreeMap;
+
+pub struct Refusals {
+    /// The reason with which each peer last rejected this member.
+    by_peer: BTreeMap<u64, Said>,
+    verdict: Verdict,
+}
+
+impl Refusals {
+    pub const fn new() -> Self {
+        Self {
+            by_peer: BTreeMap::new(),
+            verdict: Verdict::TakePart,
+        }
+    }
+
+    pub const fn verdict(&self) -> Verdict {
+        self.verdict
+    }
+}
 
 impl Core {
     /// A peer that was dialled has refused this member, or one has called with a proof against it.
@@ -38,7 +58,7 @@ impl Core {
             | HelloRefusal::Busy => return,
         };
         self.connected.remove(&by);
-        if self.refusals.insert(by, said) != Some(said) {
+        if self.refusals.by_peer.insert(by, said) != Some(said) {
             tracing::warn!(by = %MemberId(by), ?said, "a peer refuses this member");
         }
         self.weigh_refusals();
@@ -47,30 +67,32 @@ impl Core {
     /// Looks again at what was said: who accepts this member has taken back what it said before.
     pub(super) fn weigh_refusals(&mut self) {
         let connected = &self.connected;
-        self.refusals.retain(|by, _| !connected.contains_key(by));
-        if self.refusals.is_empty() && self.verdict == Verdict::TakePart {
+        self.refusals
+            .by_peer
+            .retain(|by, _| !connected.contains_key(by));
+        if self.refusals.by_peer.is_empty() && self.refusals.verdict == Verdict::TakePart {
             return;
         }
         let others = self.raft.membership().all_voters();
         let others = others.filter(|id| *id != self.raft.id()).map(|id| {
             let accepted = connected.contains_key(&id.0).then_some(Said::Accepted);
-            let refused = self.refusals.get(&id.0).copied();
+            let refused = self.refusals.by_peer.get(&id.0).copied();
             refused.or(accepted).unwrap_or(Said::Nothing)
         });
         // A proof is one whoever brings it, and also to a member that knows nobody.
-        let said = self.refusals.values().copied();
+        let said = self.refusals.by_peer.values().copied();
         let proofs = said.filter(|said| *said == Said::LaterStart);
         let others: Vec<Said> = others.chain(proofs).collect();
         let verdict = judge(&others);
-        if verdict == self.verdict {
+        if verdict == self.refusals.verdict {
             return;
         }
-        self.verdict = verdict;
+        self.refusals.verdict = verdict;
         mark!("life: doubted by a peer", verdict == Verdict::StayOut);
         match verdict {
             Verdict::TakePart => tracing::info!("this member takes part again"),
             Verdict::StayOut => tracing::error!(
-                refusals = ?self.refusals,
+                refusals = ?self.refusals.by_peer,
                 "another voter knows another data directory under the ID of this member. It takes no \
                  part until a majority of the other voters has accepted or refused this one: start \
                  those that are down. If its disk was wiped, remove this member and add a new one"
@@ -81,18 +103,21 @@ impl Core {
                 self.removed = true;
             }
             Verdict::Stale => tracing::error!(
-                refusals = ?self.refusals,
+                refusals = ?self.refusals.by_peer,
                 "the other voters know a later start, or another data directory, of this member"
             ),
         }
     }
 
     pub(super) fn is_said_to_be_removed(&self) -> bool {
-        self.refusals.values().any(|said| *said == Said::Removed)
+        self.refusals
+            .by_peer
+            .values()
+            .any(|said| *said == Said::Removed)
     }
 
     /// Whether this member is neither to speak to its peers nor to listen.
     pub(super) fn is_cut_off(&self) -> bool {
-        matches!(self.verdict, Verdict::StayOut | Verdict::Stale)
+        matches!(self.refusals.verdict, Verdict::StayOut | Verdict::Stale)
     }
 }

@@ -11,6 +11,13 @@
 use crate::core::Core;
 use quorate_raft::{Entry, LogIndex, mark};
 
+#[derive(Debug, Default)]
+pub struct Repairing {
+    /// Where our own proposal stands in the log.
+    proof: Option<LogIndex>,
+    ending: bool,
+}
+
 impl Core {
     pub fn is_repairing(&self) -> bool {
         self.repair.is_some()
@@ -25,7 +32,7 @@ impl Core {
 
     /// A proposal of this life of the member has been applied.
     pub(super) fn note_proof(&mut self, counter: u64, index: LogIndex) {
-        if self.own == Some(counter)
+        if self.own.is_publishing(counter)
             && let Some(repair) = &mut self.repair
         {
             repair.proof.get_or_insert(index);

@@ -1,9 +1,35 @@
-//! Who runs the turns of a member: whoever brings news, unless somebody does already.
+//! Decides which thread runs a member's event loop. One iteration of the loop is a *turn*.
 //!
-//! To wake a thread costs more than most turns do. So the thread that has read a peer's messages,
-//! synced the log or taken requests runs the turn itself. The member's own thread is left with the
-//! time, with what takes long, and with what waits for another thread.
-//! Must not know: what a turn does.
+//! Waking a thread costs more than most turns do. So the thread that has read a peer's messages,
+//! synced the log or received requests runs the turn *inline*. The member's own thread, the
+//! *owner*, handles timers, long work, and work that waits for other threads.
+//!
+//! # Why no wake-up is lost
+//!
+//! An event is *due* when [`Inbox::has_news`] reports it. Every due event gets a turn without
+//! waiting for a timer, by this argument:
+//!
+//! 1. A producer adds its event to the inbox first. Then it tries to lock `running`, or it wakes
+//!    the owner, or it notifies the task that does the former on its own thread.
+//! 2. A producer that gets the lock runs a turn, which drains the inbox.
+//! 3. A producer that does not get the lock returns. Another thread held the lock after the event
+//!    was added, and every holder checks the inbox *after* it unlocks:
+//!    - The owner calls [`Inbox::wait`], which checks and falls asleep under the inbox's own lock.
+//!    - An inline runner checks at the top of its loop. After [`INLINE_TURNS_MAX`] turns it calls
+//!      [`Inbox::wake`], which checks and passes the duty to the owner.
+//! 4. An inline turn that cannot finish its work returns a zero duration, and its runner uses
+//!    [`Inbox::call`]. That sets a flag, so it also works if the owner is about to fall asleep. The
+//!    same applies when the turn sets a deadline earlier than the one that the owner sleeps until,
+//!    when it fails, and when no member is running yet.
+//! 5. A request from a serving thread only notifies that thread's task, which runs after the other
+//!    ready tasks. `Notify` stores a permit, so a busy task runs again. If the task is dropped
+//!    first, [`Here`] calls the owner.
+//!
+//! Whether an event is due changes only when it is added, or inside a turn ([`Inbox::wake_on`]).
+//! The check after unlocking covers the second case too.
+//!
+//! Inline runners only use `try_lock`, and leave events that wait for another thread to the owner.
+//! So the disk thread never waits for a turn that waits for the disk thread.
 
 use crate::driver::ended::Ended;
 use crate::driver::event::Event;
@@ -14,15 +40,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Turns that a guest runs in a row. When still more has arrived, the member's own thread goes on.
+/// The most inline turns in a row. If more events have arrived, the owner continues.
 const INLINE_TURNS_MAX: usize = 4;
 
 /// Who runs a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runner {
     Owner,
-    /// A thread with other work: it syncs the log, reads a socket or serves clients, and may wait
-    /// for nobody.
+    /// A thread with other work: it syncs the log, reads a socket or serves clients. It must not
+    /// wait for another thread.
     Inline,
 }
 
@@ -40,7 +66,7 @@ struct Running {
     member: Box<dyn Turning>,
     /// A turn has begun. Seen by the next one, it was never finished: its thread has panicked.
     in_turn: bool,
-    /// What a guest has found out, for the owner.
+    /// Why an inline turn ended the member. The owner reports it.
     ended: Option<Ended>,
 }
 
@@ -144,7 +170,7 @@ impl Turns {
                 return;
             }
             let Some(mut running) = self.running.try_lock() else {
-                // Whoever has it looks for news again when it has let go.
+                // The holder checks the inbox again after it unlocks.
                 return;
             };
             let is_for_owner = match running.as_mut() {
@@ -258,7 +284,7 @@ mod tests {
         });
         turns.bring(news(), 1).unwrap();
         assert_eq!(hears.recv(), Ok((Runner::Inline, 1)));
-        // What the guest has found out is the owner's to tell.
+        // The owner reports the result of the inline turn.
         assert!(matches!(owner.join().unwrap(), Ended::Stopped));
     }
 

@@ -1,14 +1,14 @@
 //! Two members that have applied different values under the same entry find that out.
 
-use super::lone::{Lone, entry, put};
+use super::fixture::{TestCore, entry, put};
 use crate::core::comparison::Comparison;
 use crate::peer::PeerMessage;
 use quorate_kv::AlarmKind;
 use quorate_raft::{EntryId, LogIndex, Message, Term};
 
 /// A follower that has applied this value as entry 2, and wants to compare.
-fn follower(value: &[u8]) -> Lone {
-    let mut lone = Lone::of(3, 1 << 20);
+fn follower(value: &[u8]) -> TestCore {
+    let mut lone = TestCore::of(3, 1 << 20);
     let (term, index) = (Term(1), LogIndex(1));
     let append = Message::Append {
         prev: EntryId { term, index },
@@ -21,7 +21,7 @@ fn follower(value: &[u8]) -> Lone {
     lone
 }
 
-fn said(lone: &mut Lone, is_wanted: fn(&PeerMessage) -> bool) -> Vec<PeerMessage> {
+fn said(lone: &mut TestCore, is_wanted: fn(&PeerMessage) -> bool) -> Vec<PeerMessage> {
     let sent = lone.take_sent().into_iter().map(|(_, message)| message);
     sent.filter(is_wanted).collect()
 }

@@ -1,12 +1,12 @@
 //! Who is sent a history in the place of a damaged one.
 
-use super::lone::Lone;
+use super::fixture::TestCore;
 use crate::core::input::Input;
 use crate::peer::PeerMessage;
 use quorate_raft::{AppendOutcome, LogIndex, Message};
 
 /// Lets a follower acknowledge all that there is.
-fn acknowledge(lone: &mut Lone, by: u64) {
+fn acknowledge(lone: &mut TestCore, by: u64) {
     let last = lone.core.raft.last().index;
     let outcome = AppendOutcome::Matched { last };
     let term = lone.core.raft.term().0;
@@ -15,7 +15,7 @@ fn acknowledge(lone: &mut Lone, by: u64) {
 
 #[test]
 fn a_leader_sends_a_history_only_while_the_others_can_do_without_that_member() {
-    let asked = |lone: &mut Lone| {
+    let asked = |lone: &mut TestCore| {
         let at_least = LogIndex(0);
         lone.core.input(Input::Messages {
             from: lone.peers[0],
@@ -24,11 +24,11 @@ fn a_leader_sends_a_history_only_while_the_others_can_do_without_that_member() {
         std::mem::take(&mut lone.core.effects.histories).len()
     };
     assert_eq!(
-        asked(&mut Lone::of(3, 1 << 20)),
+        asked(&mut TestCore::of(3, 1 << 20)),
         0,
         "a follower sends nothing"
     );
-    let mut lone = Lone::elected();
+    let mut lone = TestCore::elected();
     let (damaged, other) = (lone.peers[0], lone.peers[1]);
     for peer in [damaged, other] {
         acknowledge(&mut lone, peer);

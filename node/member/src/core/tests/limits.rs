@@ -1,7 +1,7 @@
 //! The core alone: what it refuses, what it bounds, and what it does about a log that it cannot
 //! read.
 
-use super::lone::{Lone, entry, put};
+use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use crate::core::backlog::BACKLOG_BYTES_MAX;
 use crate::core::input::{AdminCall, AdminReply, Input};
@@ -32,13 +32,13 @@ fn remove(id: u64, reply: AdminReply<MembershipView>) -> Input {
     change(MemberChange::Remove { id, expected }, reply)
 }
 
-fn unsynced(lone: &Lone) -> u64 {
+fn unsynced(lone: &TestCore) -> u64 {
     lone.core.store().log().tail_bytes()
 }
 
 #[test]
 fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
-    let mut lone = Lone::leading(TAIL_BYTES_MAX);
+    let mut lone = TestCore::leading(TAIL_BYTES_MAX);
     let mut answers: Vec<_> = (0..64).map(|_| lone.propose(&[7; 1024])).collect();
     lone.turn();
     let before = lone.core.applied().index;
@@ -73,8 +73,8 @@ fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
 }
 
 /// A follower of `leader` whose state is not flushed, so that it stops applying.
-fn stuck_follower() -> (Lone, u64, u64) {
-    let mut lone = Lone::of(3, 1);
+fn stuck_follower() -> (TestCore, u64, u64) {
+    let mut lone = TestCore::of(3, 1);
     let leader = lone.peers[0];
     let fill = put(1, 1, &[7; 1024]);
     append(&mut lone, leader, 1, vec![entry(2, 2, &fill)], 2);
@@ -83,7 +83,7 @@ fn stuck_follower() -> (Lone, u64, u64) {
 }
 
 fn append(
-    lone: &mut Lone,
+    lone: &mut TestCore,
     leader: u64,
     prev: u64,
     entries: Vec<quorate_raft::Entry>,
@@ -162,7 +162,7 @@ fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
 #[test]
 fn an_entry_that_cannot_be_read_stops_the_member_alike_every_time_and_changes_nothing() {
     for _ in 0..2 {
-        let mut lone = Lone::of(3, 1 << 20);
+        let mut lone = TestCore::of(3, 1 << 20);
         let leader = lone.peers[0];
         let good = put(1, 1, b"x");
         append(&mut lone, leader, 1, vec![entry(2, 2, &good)], 2);
@@ -191,7 +191,7 @@ fn refusal(sent: &[(u64, PeerMessage)]) -> Option<(u64, ForwardRefusal, Vec<u64>
 
 #[test]
 fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
-    let mut lone = Lone::leading(1 << 40);
+    let mut lone = TestCore::leading(1 << 40);
     let (term, last) = (lone.core.raft.term(), lone.core.raft.status().last);
     let large = put(1, 2, &vec![7; 1 << 20]);
     // While the core has no room, what arrives waits here; the bound is in bytes.
@@ -221,7 +221,7 @@ fn f14_what_followers_hand_over_is_bounded_and_refused_beyond() {
 
 #[test]
 fn a_command_that_may_not_reach_the_log_is_refused_to_its_sender() {
-    let mut lone = Lone::leading(1 << 40);
+    let mut lone = TestCore::leading(1 << 40);
     let term = lone.core.raft.term();
     lone.take_sent();
     for why in [ForwardRefusal::Inadmissible, ForwardRefusal::NoSpace] {
@@ -239,7 +239,7 @@ fn a_command_that_may_not_reach_the_log_is_refused_to_its_sender() {
 
 #[test]
 fn g16_only_the_member_that_was_asked_answers_a_call() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let (leader, other) = (lone.peers[0], lone.peers[1]);
     append(&mut lone, leader, 1, Vec::new(), 1);
     lone.core.connected.insert(leader, 0);
@@ -267,7 +267,7 @@ fn g16_only_the_member_that_was_asked_answers_a_call() {
 }
 
 /// How often a follower has asked its leader for anything since the last look.
-fn asked(lone: &mut Lone, leader: u64) -> usize {
+fn asked(lone: &mut TestCore, leader: u64) -> usize {
     let sent = lone.take_sent();
     let asks = |(to, message): &&(u64, PeerMessage)| {
         let asks = matches!(
@@ -281,7 +281,7 @@ fn asked(lone: &mut Lone, leader: u64) -> usize {
 
 #[test]
 fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let (leader, successor) = (lone.peers[0], lone.peers[1]);
     append(&mut lone, leader, 1, Vec::new(), 1);
     lone.core.connected = [(leader, 0), (successor, 0)].into();
@@ -291,7 +291,7 @@ fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once()
     lone.turn();
     let sent = lone.take_sent();
     assert_eq!(sent.len(), 2, "a proposal and a call: {sent:?}");
-    let refuse = |lone: &mut Lone| {
+    let refuse = |lone: &mut TestCore| {
         for (_, message) in &sent {
             let refusal = match message {
                 PeerMessage::Forward { term, commands } => PeerMessage::ForwardRefused {
@@ -323,10 +323,10 @@ fn a_leader_that_refuses_is_asked_again_after_a_tick_and_its_successor_at_once()
 
 #[test]
 fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whole() {
-    let mut lone = Lone::elected();
+    let mut lone = TestCore::elected();
     let (follower, other) = (lone.peers[0], lone.peers[1]);
-    let may_stop = |lone: &Lone, id| lone.core.can_stop(id).unwrap().allowed;
-    let answer = |lone: &mut Lone, from, outcome| {
+    let may_stop = |lone: &TestCore, id| lone.core.can_stop(id).unwrap().allowed;
+    let answer = |lone: &mut TestCore, from, outcome| {
         lone.hear_raft(from, 2, Message::AppendResponse { outcome });
     };
     let whole = AppendOutcome::Matched { last: LogIndex(2) };
@@ -350,10 +350,10 @@ fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whol
 
 #[test]
 fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
-    let shown = |lone: &Lone| {
+    let shown = |lone: &TestCore| {
         let (view, status) = (lone.core.view(), lone.core.status());
         let of_status = (status.membership_index, status.membership_settled);
         assert_eq!((view.index, view.settled), of_status);
@@ -378,7 +378,7 @@ fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
 
 #[test]
 fn a_follower_refuses_more_addresses_than_fit_between_members_before_it_asks_its_leader() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let leader = lone.peers[0];
     append(&mut lone, leader, 1, Vec::new(), 1);
     lone.core.connected.insert(leader, 0);
@@ -405,7 +405,7 @@ fn a_follower_refuses_more_addresses_than_fit_between_members_before_it_asks_its
 
 #[test]
 fn a_call_with_malformed_addresses_never_reaches_the_log() {
-    let mut lone = Lone::leading(1 << 20);
+    let mut lone = TestCore::leading(1 << 20);
     let last = lone.core.raft.status().last;
     lone.take_sent();
     let url = "http://127.0.0.1:1";
@@ -442,7 +442,7 @@ fn a_call_with_malformed_addresses_never_reaches_the_log() {
 
 #[test]
 fn a_change_of_the_membership_says_who_asked_for_it() {
-    let mut lone = Lone::leading(1 << 20);
+    let mut lone = TestCore::leading(1 << 20);
     let last = lone.core.raft.status().last;
     let (reply, _answer) = Reply::channel();
     let caller = Caller {

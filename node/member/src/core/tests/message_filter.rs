@@ -1,11 +1,11 @@
 //! What peers send that cannot be true.
 
-use super::lone::{Lone, entry, put};
+use super::fixture::{TestCore, entry, put};
 use quorate_raft::{EntryId, LogIndex, Message, RoleKind, Term};
 
 #[test]
 fn a_term_far_ahead_is_believed_when_most_of_the_others_speak_of_it() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let peers = lone.peers.clone();
     let before = lone.core.raft.term();
     let heartbeat = || Message::Heartbeat {
@@ -23,7 +23,7 @@ fn a_term_far_ahead_is_believed_when_most_of_the_others_speak_of_it() {
 
 #[test]
 fn b07_messages_that_cannot_be_true_are_dropped_and_the_member_goes_on() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let peers = lone.peers.clone();
     let (good, bad) = (put(1, 1, b"x"), put(1, 2, b"y"));
     let append = |prev, entries, commit| Message::Append {

@@ -1,28 +1,28 @@
 //! What saves messages, and whom it must not keep waiting.
 
-use super::lone::Lone;
+use super::fixture::TestCore;
 use crate::RequestError;
 use crate::core::input::Input;
 use crate::peer::{LeaseQuestion, PeerMessage};
 use crate::reply::{Answer, Reply};
 use quorate_raft::{AppendOutcome, Envelope, LogIndex, Message, ReadId};
 
-fn follower() -> Lone {
-    let mut lone = Lone::of(3, 1 << 20);
+fn follower() -> TestCore {
+    let mut lone = TestCore::of(3, 1 << 20);
     let (commit, round) = (LogIndex(1), 1);
     lone.hear_raft(lone.peers[0], 2, Message::Heartbeat { commit, round });
     lone.take_sent();
     lone
 }
 
-fn read(lone: &mut Lone) -> Answer<Result<(), RequestError>> {
+fn read(lone: &mut TestCore) -> Answer<Result<(), RequestError>> {
     let (reply, answer) = Reply::channel();
     lone.core.input(Input::Read { reply });
     lone.turn();
     answer
 }
 
-fn raft_messages(lone: &mut Lone) -> impl Iterator<Item = (u64, Message)> + use<> {
+fn raft_messages(lone: &mut TestCore) -> impl Iterator<Item = (u64, Message)> + use<> {
     let sent = lone.take_sent().into_iter();
     sent.filter_map(|(to, message)| match message {
         PeerMessage::Raft(Envelope { message, .. }) => Some((to, message)),
@@ -30,14 +30,14 @@ fn raft_messages(lone: &mut Lone) -> impl Iterator<Item = (u64, Message)> + use<
     })
 }
 
-fn asked_round(lone: &mut Lone) -> Option<ReadId> {
+fn asked_round(lone: &mut TestCore) -> Option<ReadId> {
     raft_messages(lone).find_map(|(_, message)| match message {
         Message::ReadIndex { read } => Some(read),
         _ => None,
     })
 }
 
-fn confirm(lone: &mut Lone, term: u64, read: ReadId) {
+fn confirm(lone: &mut TestCore, term: u64, read: ReadId) {
     let floor = Some(LogIndex(1));
     let leader = lone.core.raft.leader().unwrap().0;
     lone.hear_raft(leader, term, Message::ReadIndexResponse { read, floor });
@@ -55,7 +55,7 @@ fn a_read_that_comes_during_a_round_begins_when_that_ends() {
 }
 
 /// A follower whose keep-alive the leader has answered, and the round that has left with it.
-fn renewed() -> (Lone, Answer<Option<u64>>, ReadId) {
+fn renewed() -> (TestCore, Answer<Option<u64>>, ReadId) {
     let (mut lone, (reply, mut answer)) = (follower(), Reply::channel());
     let (id, renews) = (7, true);
     let question = LeaseQuestion { id, renews };
@@ -89,7 +89,7 @@ fn a_renewal_does_not_count_when_a_later_leader_is_confirmed() {
 }
 
 /// Both followers acknowledge all that the leader has. Returns who is told that it is committed.
-fn acknowledge(lone: &mut Lone) -> Vec<u64> {
+fn acknowledge(lone: &mut TestCore) -> Vec<u64> {
     lone.take_sent();
     for peer in lone.peers.clone() {
         let last = lone.core.raft.last().index;
@@ -99,12 +99,12 @@ fn acknowledge(lone: &mut Lone) -> Vec<u64> {
     told(lone)
 }
 
-fn told(lone: &mut Lone) -> Vec<u64> {
+fn told(lone: &mut TestCore) -> Vec<u64> {
     let told = raft_messages(lone).filter(|(_, it)| matches!(it, Message::Committed { .. }));
     told.map(|(to, _)| to).collect()
 }
 
-fn write(lone: &mut Lone) -> Vec<u64> {
+fn write(lone: &mut TestCore) -> Vec<u64> {
     let _answer = lone.propose(b"v");
     lone.turn();
     acknowledge(lone)
@@ -112,7 +112,7 @@ fn write(lone: &mut Lone) -> Vec<u64> {
 
 #[test]
 fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
-    let mut lone = Lone::elected();
+    let mut lone = TestCore::elected();
     let peers = lone.peers.clone();
     acknowledge(&mut lone);
     assert_eq!(write(&mut lone), peers, "one write is no run");
@@ -129,7 +129,7 @@ fn in_a_run_of_writes_only_watched_followers_hear_of_commits_at_once() {
 fn keep_alives_gather_unless_a_client_renews_in_a_loop() {
     for (next, waits_us) in [(3, 10_000), (1, 1000)] {
         let mut lone = follower();
-        let ask = |lone: &mut Lone, id| {
+        let ask = |lone: &mut TestCore, id| {
             let (question, reply) = (LeaseQuestion { id, renews: true }, Reply::channel().0);
             lone.core.input(Input::Lease { question, reply });
         };

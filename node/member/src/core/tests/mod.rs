@@ -1,9 +1,9 @@
 //! The core alone, without threads, log or network.
 
 mod comparison;
+pub mod fixture;
 mod history;
 mod limits;
-pub mod lone;
 mod message_filter;
 mod messages;
 mod refusals;

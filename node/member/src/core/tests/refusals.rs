@@ -1,6 +1,6 @@
 //! What peers say against a member, and what follows.
 
-use super::lone::Lone;
+use super::fixture::TestCore;
 use crate::Phase;
 use crate::core::input::Input;
 use crate::core::verdict::Verdict;
@@ -8,13 +8,13 @@ use crate::peer::HelloRefusal;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::{EntryId, Message, Term};
 
-fn refuse(lone: &mut Lone, member: u64, by: u64, why: HelloRefusal) {
+fn refuse(lone: &mut TestCore, member: u64, by: u64, why: HelloRefusal) {
     lone.core.input(Input::PeerRefused { member, by, why });
 }
 
 #[test]
 fn a_minority_that_says_removed_ends_nobody() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let (me, peers) = (lone.core.id(), lone.peers.clone());
     refuse(&mut lone, 55, peers[0], HelloRefusal::Removed);
     refuse(&mut lone, 55, peers[1], HelloRefusal::Removed);
@@ -29,7 +29,7 @@ fn a_minority_that_says_removed_ends_nobody() {
     assert_eq!(lone.core.status().phase, Phase::Joined);
     refuse(&mut lone, me, peers[1], HelloRefusal::Removed);
     assert!(lone.core.removed);
-    let mut alone = Lone::leading(1 << 20);
+    let mut alone = TestCore::leading(1 << 20);
     let me = alone.core.id();
     refuse(&mut alone, me, 77, HelloRefusal::Removed);
     alone.tick();
@@ -41,21 +41,21 @@ fn a_minority_that_says_removed_ends_nobody() {
 
 #[test]
 fn w7_one_word_with_a_seal_proves_an_older_copy_and_a_hundred_without_do_not() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let (me, peer) = (lone.core.id(), lone.peers[0]);
     let forged = OwnIncarnation::new([9; 16], 1 << 40, 1).told_to(peer).start;
     for _ in 0..100 {
         refuse(&mut lone, me, peer, HelloRefusal::Stale(forged));
     }
-    assert_eq!(lone.core.verdict, Verdict::TakePart);
+    assert_eq!(lone.core.refusals.verdict(), Verdict::TakePart);
     let seen = OwnIncarnation::new([1; 16], 2, 1).told_to(peer).start;
     refuse(&mut lone, me, peer, HelloRefusal::Stale(seen));
-    assert_eq!(lone.core.verdict, Verdict::Stale);
+    assert_eq!(lone.core.refusals.verdict(), Verdict::Stale);
 }
 
 #[test]
 fn n9_a_member_whose_directory_a_voter_does_not_know_neither_speaks_nor_listens() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let (me, peers) = (lone.core.id(), lone.peers.clone());
     refuse(&mut lone, me, peers[0], HelloRefusal::OtherDirectory);
     lone.take_sent();

@@ -1,10 +1,10 @@
 //! What a member says of itself.
 
-use super::lone::{Lone, raft_config};
+use super::fixture::{TestCore, raft_config};
 
 #[test]
 fn a_member_without_a_membership_does_not_call_itself_a_learner() {
-    let mut lone = Lone::of(3, 1 << 20);
+    let mut lone = TestCore::of(3, 1 << 20);
     let config = raft_config(lone.core.id());
     lone.core.raft = quorate_raft::Node::new(config, Default::default()).unwrap();
     (lone.core.members, lone.core.was_voter) = ([].into(), false);

@@ -3,7 +3,7 @@
 
 use super::install::{driver_with, member, open, running, state, wal};
 use crate::auto_compaction::tests::HandClock;
-use crate::core::tests::lone::{entry, put};
+use crate::core::tests::fixture::{entry, put};
 use crate::driver::disk::{DiskJob, DiskThread, Owner};
 use crate::driver::event::Event;
 use crate::driver::room::Room;

@@ -5,7 +5,7 @@
 use crate::config::InitialMember;
 use crate::core::Core;
 use crate::core::input::Input;
-use crate::core::tests::lone::{core_config, entry, put, raft_config};
+use crate::core::tests::fixture::{core_config, entry, put, raft_config};
 use crate::driver::disk::DiskThread;
 use crate::driver::event::{Event, ReceivedSnapshot};
 use crate::driver::history::{HISTORY_DIR, History};

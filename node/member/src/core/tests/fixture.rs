@@ -21,7 +21,7 @@ use std::sync::Arc;
 const BOOT_NONCE: u64 = 99;
 
 /// One core.
-pub struct Lone {
+pub struct TestCore {
     pub core: Core,
     /// Its peers' IDs.
     pub peers: Vec<u64>,
@@ -31,7 +31,7 @@ pub struct Lone {
     _root: tempfile::TempDir,
 }
 
-impl Lone {
+impl TestCore {
     /// A member of a cluster of `voters` that has applied its first entry. Its state becomes
     /// durable only when the test says so.
     pub fn of(voters: usize, tail_bytes_max: u64) -> Self {
@@ -121,7 +121,7 @@ impl Lone {
 
     /// A tick, and its turn.
     pub fn tick(&mut self) {
-        let now_ms = self.core.now_ms + self.core.config.tick_ms;
+        let now_ms = self.core.time.ms() + self.core.config.tick_ms;
         self.core.set_now_us(now_ms * 1000);
         self.core.tick();
         self.turn();

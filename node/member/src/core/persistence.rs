@@ -1,0 +1,66 @@
+//! Tracks how much of the log is durable, and holds back everything that must wait for a sync.
+
+use crate::core::Core;
+use quorate_raft::{Envelope, LogIndex, PersistId};
+use std::collections::VecDeque;
+
+pub struct Persistence {
+    /// Messages that wait until the write they name is durable.
+    waiting: VecDeque<(PersistId, Envelope)>,
+    /// Every write up to this one is durable.
+    durable: PersistId,
+    /// The state machine may be durable up to this index.
+    allowed: LogIndex,
+    /// The commit index that was last sent to the disk.
+    noted_commit: LogIndex,
+}
+
+impl Persistence {
+    pub const fn new() -> Self {
+        Self {
+            waiting: VecDeque::new(),
+            durable: PersistId(0),
+            allowed: LogIndex(0),
+            noted_commit: LogIndex(0),
+        }
+    }
+
+    pub fn hold(&mut self, messages: Vec<(PersistId, Envelope)>) {
+        self.waiting.extend(messages);
+    }
+
+    /// Returns the next held message if its write is durable.
+    pub fn release(&mut self) -> Option<Envelope> {
+        let ready = self.waiting.pop_front_if(|(id, _)| *id <= self.durable);
+        ready.map(|(_, envelope)| envelope)
+    }
+}
+
+impl Core {
+    /// Every persist up to here is durable.
+    pub fn persisted(&mut self, up_to: PersistId) {
+        for id in self.persistence.durable.0 + 1..=up_to.0 {
+            self.raft.persisted(PersistId(id), &mut self.out);
+        }
+        self.persistence.durable = self.persistence.durable.max(up_to);
+        // What was applied before it was durable here waits for this, and nothing may follow it.
+        if self.persistence.allowed < self.applied().index {
+            self.allow_durable();
+        }
+    }
+
+    /// Lets the state on disk follow the log on disk (W10).
+    pub(super) fn allow_durable(&mut self) {
+        self.persistence.allowed = self.raft.durable();
+        self.store().log().allow_durable(self.persistence.allowed);
+    }
+
+    /// Sends the commit index to the disk when it has advanced.
+    pub(super) fn note_commit(&mut self) {
+        let commit = self.raft.durable_commit();
+        if commit.index > self.persistence.noted_commit {
+            self.persistence.noted_commit = commit.index;
+            self.effects.commit = Some(commit);
+        }
+    }
+}
