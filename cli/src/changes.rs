@@ -15,7 +15,6 @@ use quorate_api::mvccpb::KeyValue;
 use tonic::codegen::Bytes;
 
 use crate::client::Client;
-use crate::commands::get;
 use crate::failure::Failure;
 use crate::input::Interval;
 use crate::output::shown;
@@ -65,7 +64,11 @@ impl Scan {
 
     /// Returns how many keys there are from this page on.
     async fn fetch(&mut self, request: RangeRequest) -> Result<i64, Failure> {
-        let page = get::range(&self.client.again(), &self.what, request.clone()).await?;
+        let page = self
+            .client
+            .again()
+            .range(&self.what, request.clone())
+            .await?;
         if self.revision == 0 {
             self.revision = page.header.unwrap_or_default().revision;
         }

@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_api::client::{self as api, Error, may_have_happened};
-use quorate_api::etcdserverpb::MemberListRequest;
+use quorate_api::etcdserverpb::{MemberListRequest, RangeRequest, RangeResponse};
 use quorate_api::tls::ClientTls;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Response, Status};
 
-use crate::args::Common;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
 use crate::login::{Channel, Login};
+use crate::options::Common;
 
 /// A member that does not accept a connection within this time counts as down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,6 +110,13 @@ impl Client {
 
     pub fn refusal(&self, what: &str, status: &Status) -> Failure {
         refusal(what, self.endpoints.to_string(), status)
+    }
+
+    /// Reads a key range from the first endpoint that responds.
+    pub async fn range(&self, what: &str, request: RangeRequest) -> Result<RangeResponse, Failure> {
+        let request = &request;
+        let call = async |channel| api::kv(channel).range(request.clone()).await;
+        self.read(what, call).await
     }
 
     pub fn endpoints(&self) -> &Endpoints {

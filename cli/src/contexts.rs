@@ -10,9 +10,9 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use serde::{Deserialize, Serialize};
 
-use crate::args::Common;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
+use crate::options::Common;
 use crate::security::{TLS_OPTIONS, TlsArgs};
 
 #[derive(Debug, Default, Serialize, Deserialize)]

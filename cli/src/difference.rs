@@ -9,11 +9,12 @@ use quorate_api::mvccpb::KeyValue;
 use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::args::Format;
 use crate::changes::Change;
 use crate::colours::Colours;
 use crate::failure::Failure;
-use crate::output::{Printer, counted, escaped, key_value, printable, put_bytes};
+use crate::options::Format;
+use crate::output::{Printer, counted, escaped, key_value, put_bytes};
+use crate::text::printable;
 
 /// After this the difference is still right, but may not be the shortest.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);

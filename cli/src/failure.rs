@@ -1,9 +1,9 @@
-//! How a command ends when it does not succeed: one variant per exit code (style.md, section 7).
+//! How a command ends when it does not succeed: one variant per exit code.
 //!
 //! Every message says what happened, to which input, and what to do. It may quote a server, which
 //! may be anybody's. Must not know: the wire.
 
-use crate::output::printable;
+use crate::text::printable;
 use std::fmt;
 
 /// Why a command did not do what it was asked; `main` maps each variant to its exit code.

@@ -11,10 +11,11 @@ pub use quorate_node::flags::CalledAs;
 use quorate_node::flags::{self, LogConfig, Request};
 use quorate_node::{NodeConfig, logging};
 
-use crate::args::{Common, Format};
 use crate::commands::wal::{WalArgs, WalCommand};
 use crate::failure::Failure;
-use crate::output::{Printer, printable};
+use crate::options::{Common, Format};
+use crate::output::Printer;
+use crate::text::printable;
 
 /// Where the log is within a data directory.
 const WAL_DIR: &str = "wal";

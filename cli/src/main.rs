@@ -18,9 +18,11 @@ mod input;
 mod kubectl;
 mod launch;
 mod login;
+mod options;
 mod output;
 mod past;
 mod security;
+mod text;
 mod txn_script;
 
 use std::ffi::OsString;
@@ -29,13 +31,14 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::args::{Cli, Command, Common};
+use crate::args::{Cli, Command};
 use crate::commands::{
     auth, bench, blame, compact, completion, context, del, diff, edit, endpoint_health, export,
     get, history, lease, list, lock, maintenance, member, migrate, move_leader, operator, probe,
     put, report, shell, snapshot, status, sync, top, tree, txn, up, version, watch,
 };
 use crate::failure::Failure;
+use crate::options::Common;
 
 /// After a million keys are deleted and compacted, a member must not go on holding their memory.
 #[global_allocator]
@@ -74,7 +77,9 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
     if let [_, verb, line] = argv
         && verb == "__complete"
     {
-        let found = block_on(async { Ok(completion::complete(&line.to_string_lossy()).await) });
+        let found = block_on(async {
+            Ok(completion::complete(&Cli::command(), &line.to_string_lossy()).await)
+        });
         found.iter().flatten().for_each(|word| println!("{word}"));
         return ("quorate".into(), found.map(|_| ExitCode::SUCCESS));
     }

@@ -10,8 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Map, Value, json};
 
-use crate::args::{Common, Format};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::text::{is_hidden, printable};
 
 /// Where a command prints its result, and how.
 pub struct Printer {
@@ -187,23 +188,6 @@ pub fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// Text that others may have written, such as names of members and errors of a server, for a
-/// terminal: only lines and letters reach it.
-pub fn printable(text: &str) -> Cow<'_, str> {
-    if !text.contains(|c| is_hidden(c) && c != '\n') {
-        return Cow::Borrowed(text);
-    }
-    let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        if is_hidden(c) && c != '\n' {
-            shown.extend(c.escape_unicode());
-        } else {
-            shown.push(c);
-        }
-    }
-    Cow::Owned(shown)
-}
-
 /// A JSON document on one line, in which nothing steers a terminal: JSON itself escapes only the
 /// first 32 control characters.
 pub fn json_text(value: &Value) -> String {
@@ -221,13 +205,6 @@ pub fn json_text(value: &Value) -> String {
         }
     }
     shown
-}
-
-/// Whether a terminal takes a character for a command, or shows what follows in another order.
-fn is_hidden(c: char) -> bool {
-    let reorders = matches!(c,
-        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    c.is_control() || reorders
 }
 
 /// A key as it appears in messages: escaped, in quotes, cut when it is long.

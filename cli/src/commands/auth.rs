@@ -7,10 +7,10 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, read_stdin};
+use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
 
 /// Makes one call of the Auth service, as a `read` or as a `write`.

@@ -16,9 +16,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout};
 
-use crate::args::{Common, Format, parse_duration};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::options::{Common, Format, parse_duration};
 use crate::output::Printer;
 
 const MIB: usize = 1 << 20;

@@ -8,12 +8,12 @@ use serde_json::json;
 use similar::ChangeTag;
 
 use super::history;
-use crate::args::{Common, Format};
 use crate::changes::read;
 use crate::client::Client;
 use crate::difference::{line, of_lines, readable};
 use crate::failure::Failure;
 use crate::input::key_bytes;
+use crate::options::{Common, Format};
 use crate::output::{Printer, shown};
 
 /// Options of `blame`.

@@ -5,10 +5,10 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::CompactionRequest;
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::parse_count;
+use crate::options::{Common, Format};
 use crate::output::{Printer, header};
 
 /// Options of `compact`.

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use clap::{Arg, Args, Command, CommandFactory as _, FromArgMatches as _, ValueEnum};
+use clap::{Arg, Args, Command, FromArgMatches as _, ValueEnum};
 use quorate_api::inspect::v1::ChildrenRequest;
 
 use super::tree::children;
-use crate::args::{Cli, Common, Format};
 use crate::client::Client;
 use crate::contexts::{self, Contexts};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::Printer;
 
 const KEYS_MAX: u32 = 200;
@@ -84,10 +84,10 @@ pub fn run(args: &CompletionArgs, common: &Common) -> Result<(), Failure> {
 }
 
 /// What the last word of a line may become; its first word is the program.
-pub async fn complete(line: &str) -> Vec<String> {
+pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     let (before, word) = line.rsplit_once(' ').unwrap_or((line, ""));
     let words = shlex::split(before).unwrap_or_default();
-    let mut cli = Cli::command();
+    let mut cli = tree.clone();
     cli.build();
     let (command, argument) = place(&cli, words.get(1..).unwrap_or_default());
     let name = argument.and_then(|it| Some(it.get_value_names()?.first()?.as_str()));
@@ -100,9 +100,11 @@ pub async fn complete(line: &str) -> Vec<String> {
             .get_subcommands()
             .map(|it| it.get_name().to_owned())
             .collect(),
-        (_, Some("KEY" | "PREFIX" | "RANGE_END")) => keys(&words, word).await.unwrap_or_default(),
+        (_, Some("KEY" | "PREFIX" | "RANGE_END")) => {
+            keys(tree, &words, word).await.unwrap_or_default()
+        }
         (_, Some("SOURCE" | "DESTINATION")) if word.starts_with(':') => {
-            let keys = keys(&words, &word[1..]).await.unwrap_or_default();
+            let keys = keys(tree, &words, &word[1..]).await.unwrap_or_default();
             keys.iter().map(|key| format!(":{key}")).collect()
         }
         (_, Some("CONTEXT")) => Contexts::read()
@@ -153,8 +155,9 @@ fn place<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option
     )
 }
 
-async fn keys(words: &[String], word: &str) -> Option<Vec<String>> {
-    let matches = Cli::command()
+async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String>> {
+    let matches = tree
+        .clone()
         .ignore_errors(true)
         .try_get_matches_from(words)
         .ok()?;

@@ -3,9 +3,9 @@
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::contexts::{Context, Contexts};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::Printer;
 
 /// Options of `context`.

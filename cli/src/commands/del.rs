@@ -5,10 +5,10 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::DeleteRangeRequest;
 use serde_json::{Value, json};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::KeyRange;
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value};
 
 use super::get;

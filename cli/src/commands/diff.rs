@@ -6,12 +6,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use clap::Args;
 
 use super::history;
-use crate::args::{Common, Format};
 use crate::changes::{self, Scan};
 use crate::client::Client;
 use crate::difference::{self, Preview};
 use crate::failure::Failure;
 use crate::input::{Interval, key_bytes};
+use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
 use crate::past::When;
 

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use clap::Args;
 
-use crate::args::{Common, Format};
 use crate::changes::{self, Change};
 use crate::client::Client;
 use crate::difference;
 use crate::failure::Failure;
 use crate::input::{key_bytes, read_file};
+use crate::options::{Common, Format};
 use crate::output::{Printer, shown};
 
 /// Options of `edit`.

@@ -6,12 +6,13 @@ use quorate_api::etcdserverpb::RangeRequest;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::colours::Colours;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
-use crate::output::{Printer, Table, printable};
+use crate::options::{Common, Format};
+use crate::output::{Printer, Table};
+use crate::text::printable;
 
 use super::member;
 

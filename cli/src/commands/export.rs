@@ -17,11 +17,11 @@ use quorate_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use serde_json::{Value, json};
 use tonic::codegen::Bytes;
 
-use crate::args::{Common, Format};
 use crate::changes::{self, BATCH_BYTES, BATCH_KEYS, Change, Scan, Source as _};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{INPUT_BYTES_MAX, Interval};
+use crate::options::{Common, Format};
 use crate::output::{Printer, counted, key_value};
 use crate::past::At;
 

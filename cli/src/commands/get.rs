@@ -1,17 +1,16 @@
 //! `quorate get`: read one key or a range of keys.
 
 use clap::{Args, ValueEnum};
-use quorate_api::client as api;
 use quorate_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
 use quorate_api::moment::Moment;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped, header, key_value};
 use crate::past::When;
 
@@ -123,7 +122,7 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
     if let Some(moment) = args.at {
         request.revision = When::Moment(moment).revision(&client).await?;
     }
-    let answer = range(&client, &interval.shown(), request).await?;
+    let answer = client.range(&interval.shown(), request).await?;
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {
@@ -135,20 +134,6 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
         }
         Format::Simple => print_lines(&printer, &answer.kvs, args.keys_only),
     }
-}
-
-/// One range read, asked of the endpoints in turn.
-pub async fn range(
-    client: &Client,
-    what: &str,
-    request: RangeRequest,
-) -> Result<RangeResponse, Failure> {
-    let request = &request;
-    let call = async |channel| {
-        let mut kv = api::kv(channel);
-        kv.range(request.clone()).await
-    };
-    client.read(what, call).await
 }
 
 /// The answer to a range read as one JSON document.

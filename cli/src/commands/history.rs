@@ -8,10 +8,10 @@ use quorate_api::history::v1::{Change, ChangesRequest, ChangesResponse};
 use quorate_api::moment::shown;
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::key_bytes;
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped};
 
 /// Options of `history`.

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::watch::RETRY_PAUSE;
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{parse_count, parse_lease};
+use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
 
 /// Options of `lease`.

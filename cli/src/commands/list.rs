@@ -9,10 +9,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use clap::Args;
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, parse_count};
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table};
 
 use super::get;
@@ -74,7 +74,7 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
             keys_only,
             ..RangeRequest::default()
         };
-        let mut page = get::range(&client, &what, request).await?;
+        let mut page = client.range(&what, request).await?;
         if revision == 0 {
             revision = page.header.as_ref().map_or(0, |header| header.revision);
         }

@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use super::lease::{Held, revoke};
 use super::watch::{RETRY_PAUSE, needing_leader};
-use crate::args::Common;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::parse_count;
+use crate::options::Common;
 use crate::output::{Printer, escaped, key_value};
 
 /// How often a holder looks whether its key is still there.

@@ -8,11 +8,11 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 use super::{member, status};
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::input::parse_count;
+use crate::options::{Common, Format};
 use crate::output::{Printer, hex};
 
 /// Options of `alarm`.

@@ -11,10 +11,10 @@ use quorate_api::etcdserverpb::{
 };
 use serde_json::{Value, json};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, hex};
 
 /// Options of `member`.

@@ -5,10 +5,10 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::MoveLeaderRequest;
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, hex};
 
 use super::{member, status};

@@ -6,9 +6,9 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::operator_run;
-use crate::args::{Common, Format};
 use crate::failure::Failure;
 use crate::input;
+use crate::options::{Common, Format};
 use crate::output::Printer;
 
 /// Options of `operator`.

@@ -9,8 +9,8 @@ use clap::Args;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::args::Common;
 use crate::failure::Failure;
+use crate::options::Common;
 
 /// How long a refusal is left alone before the page is asked again.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -7,10 +7,10 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{ValueSource, key_bytes, parse_lease};
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value, shown};
 
 /// Options of `put`.

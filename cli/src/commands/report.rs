@@ -10,10 +10,10 @@ use quorate_api::moment;
 use serde_json::{Map, Value, json};
 
 use super::member;
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, counted};
 
 /// Options of `report`.

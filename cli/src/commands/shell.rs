@@ -13,8 +13,8 @@ use rustyline::error::ReadlineError;
 use rustyline::{CompletionType, Config, Editor, Helper, highlight, hint, history, validate};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::args::Common;
 use crate::failure::Failure;
+use crate::options::Common;
 
 /// Options of `shell`.
 #[derive(Args, Debug)]

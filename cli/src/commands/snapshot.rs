@@ -12,9 +12,9 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, size};
 
 /// A sync of gigabytes would hold up that of a member on the same disk.

@@ -6,10 +6,10 @@ use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, hex, size};
 
 use super::member;

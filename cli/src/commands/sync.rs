@@ -11,7 +11,6 @@ use clap::Args;
 use quorate_api::mvccpb::KeyValue;
 
 use super::context::is_name;
-use crate::args::{Common, Format};
 use crate::changes::{self, Scan, Source};
 use crate::client::Client;
 use crate::contexts::Contexts;
@@ -19,6 +18,7 @@ use crate::difference::Preview;
 use crate::directory;
 use crate::failure::Failure;
 use crate::input::{Interval, read_file};
+use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
 
 /// Options of `sync`.

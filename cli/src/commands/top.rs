@@ -13,10 +13,10 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::watch::follow;
-use crate::args::{Common, Format, parse_duration};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::Interval;
+use crate::options::{Common, Format, parse_duration};
 use crate::output::{Printer, escaped, put_bytes, size};
 
 /// Names that are told apart in one interval; the rest count as the prefix itself.

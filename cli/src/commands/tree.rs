@@ -8,9 +8,9 @@ use quorate_api::client as api;
 use quorate_api::inspect::v1::{Child, ChildrenRequest, Page};
 use serde_json::{Map, Value, json};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, put_bytes, shown, size};
 use crate::past::At;
 

@@ -8,10 +8,10 @@ use quorate_api::etcdserverpb::TxnResponse;
 use quorate_api::etcdserverpb::response_op::Response;
 use serde_json::{Value, json};
 
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::input;
+use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped, header, key_value};
 use crate::txn_script;
 

@@ -15,10 +15,11 @@ use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::args::{Common, Format};
 use crate::colours::Colours;
 use crate::failure::Failure;
-use crate::output::{Table, json_text, printable, wrapped};
+use crate::options::{Common, Format};
+use crate::output::{Table, json_text, wrapped};
+use crate::text::printable;
 
 /// Time `--once` may take when `--timeout` is not given.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);

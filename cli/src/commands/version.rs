@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::args::{Common, Format};
 use crate::failure::Failure;
+use crate::options::{Common, Format};
 use crate::output::Printer;
 
 /// Quorate's own version.

@@ -10,12 +10,12 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
-use crate::args::{Common, Format};
 use crate::changes::Change;
 use crate::client::Client;
 use crate::difference;
 use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
+use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
 
 /// Before a stream that has broken is opened again.

@@ -7,7 +7,7 @@ use quorate_operator::{KvClusterStatus, MemberStatus};
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::Options;
+use super::options::Options;
 use crate::failure::Failure;
 
 const RESOURCE: &str = "kvclusters.quorate.dev";

@@ -6,6 +6,7 @@
 mod advice;
 mod cluster;
 mod console;
+mod options;
 mod report;
 mod requests;
 mod status;
@@ -23,6 +24,7 @@ use self::tunnel::Tunnel;
 use crate::args::{self, Cli, Command};
 use crate::commands::{shell, up::stop_signals};
 use crate::failure::Failure;
+use options::Options;
 
 /// Look after the KvClusters of a Kubernetes cluster.
 #[derive(Debug, Parser)]
@@ -47,25 +49,6 @@ struct Plugin {
     verb: Verb,
     #[command(flatten)]
     options: Options,
-}
-
-#[derive(Args, Clone, Debug)]
-struct Options {
-    /// The namespace.
-    #[arg(long, short = 'n', global = true)]
-    namespace: Option<String>,
-    /// The KvCluster [default: the only one of the namespace].
-    #[arg(long, short = 'k', global = true, value_name = "NAME")]
-    kvcluster: Option<String>,
-    /// The context of the kubeconfig.
-    #[arg(long, global = true)]
-    context: Option<String>,
-    /// The kubeconfig.
-    #[arg(long, global = true, value_name = "FILE")]
-    kubeconfig: Option<String>,
-    /// The Secret with ca.crt, tls.crt and tls.key [default: NAME-client-credentials].
-    #[arg(long, global = true, value_name = "NAME")]
-    secret: Option<String>,
 }
 
 const OPTIONS: [&str; 7] = [

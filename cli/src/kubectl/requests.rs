@@ -11,11 +11,11 @@ use serde::Deserialize;
 use super::cluster::Cluster;
 use super::console::send;
 use super::tunnel::Tunnel;
-use crate::args::TIMEOUT_DEFAULT;
 use crate::client::Client;
 use crate::commands::report::now;
 use crate::difference::confirm;
 use crate::failure::Failure;
+use crate::options::TIMEOUT_DEFAULT;
 use crate::output::{Table, wrapped};
 
 pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {

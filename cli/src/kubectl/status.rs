@@ -9,7 +9,8 @@ use super::advice::{self, Advice, Kind};
 use super::cluster::Cluster;
 use crate::colours::Colours;
 use crate::failure::Failure;
-use crate::output::{COLUMNS, Table, printable, wrapped};
+use crate::output::{COLUMNS, Table, wrapped};
+use crate::text::printable;
 
 /// The command and the next prompt take the other two.
 const ROWS: usize = 22;

@@ -16,10 +16,10 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Kubectl, not_run};
-use crate::args::Common;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::login::LoginArgs;
+use crate::options::Common;
 use crate::security::TlsArgs;
 
 /// Forwarding ends and the files go with the value.

@@ -18,11 +18,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::watch::{RETRY_PAUSE, needing_leader};
-use crate::args::{Common, Format};
 use crate::client::Client;
 use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::login::LoginArgs;
+use crate::options::{Common, Format};
 use crate::output::Printer;
 use crate::security::TlsArgs;
 use copy::Replica;

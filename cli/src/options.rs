@@ -1,0 +1,116 @@
+//! The options that all commands share.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use crate::endpoints::Endpoints;
+use crate::login::LoginArgs;
+use crate::security::TlsArgs;
+
+/// Time a client command may take when `--timeout` is not given.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+/// Options shared by all verbs that talk to a cluster or print a result.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Options of every verb")]
+pub struct Common {
+    /// Members to talk to, as host:port or https://host:port, separated by commas.
+    #[arg(
+        long,
+        global = true,
+        value_name = "LIST",
+        env = "QUORATE_ENDPOINTS",
+        default_value = "localhost:2379",
+        hide_env_values = true,
+        value_parser = Endpoints::parse
+    )]
+    pub endpoints: Endpoints,
+    /// The cluster to talk to, by a name of `quorate context`.
+    #[arg(
+        long,
+        global = true,
+        value_name = "CONTEXT",
+        env = "QUORATE_CONTEXT",
+        hide_env_values = true
+    )]
+    pub context: Option<String>,
+    /// How to print the result; each command has a fitting default.
+    #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT")]
+    pub output: Option<Format>,
+    /// Longest time the whole command may take, such as 500ms, 5s or 2m; a bare number is seconds.
+    #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
+    pub timeout: Option<Duration>,
+    /// Who asks.
+    #[command(flatten)]
+    pub login: LoginArgs,
+    /// TLS.
+    #[command(flatten)]
+    pub tls: TlsArgs,
+}
+
+impl Common {
+    pub fn client_timeout(&self) -> Duration {
+        self.timeout.unwrap_or(TIMEOUT_DEFAULT)
+    }
+}
+
+/// How results are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Aligned columns with a heading.
+    Table,
+    /// One JSON document; bytes that are not UTF-8 stand as base64 in a field of their own.
+    Json,
+    /// Bare lines for scripts.
+    Simple,
+}
+
+/// Reads a time span: `500ms`, `5s`, `2m`, or a number of seconds.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    const REMEDY: &str = "write a time such as 500ms, 5s or 2m";
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let number: u64 = number.parse().map_err(|_| REMEDY.to_owned())?;
+    let scale_ms: u64 = match unit {
+        "ms" => 1,
+        "" | "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        _ => return Err(REMEDY.to_owned()),
+    };
+    let ms = number.saturating_mul(scale_ms);
+    if ms == 0 {
+        return Err("the time limit must be longer than zero".to_owned());
+    }
+    if ms > 24 * 3_600_000 {
+        return Err("the time limit must not be longer than 24h".to_owned());
+    }
+    Ok(Duration::from_millis(ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_spans_are_read_with_and_without_units() {
+        assert_eq!(parse_duration("5"), Ok(Duration::from_secs(5)));
+        assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
+        assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        for wrong in [
+            "",
+            "s",
+            "5x",
+            "-1",
+            "0",
+            "1.5s",
+            "25h",
+            "99999999999999999999",
+        ] {
+            assert!(parse_duration(wrong).is_err(), "{wrong:?} was accepted");
+        }
+    }
+}
