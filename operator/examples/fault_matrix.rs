@@ -5,7 +5,7 @@
 
 // The kinds of seeds are for rows to come as well.
 #[allow(dead_code, reason = "the same file serves the tests")]
-#[path = "../tests/matrix/rows.rs"]
+#[path = "../src/tests/matrix/rows.rs"]
 mod rows;
 
 use rows::{HAZARDS, ROWS, Row, SEEDS, Seed, Test};
@@ -13,7 +13,7 @@ use rows::{HAZARDS, ROWS, Row, SEEDS, Seed, Test};
 const HEAD: &str = "# The fault matrix
 
 What can go wrong between an operator and its clusters, by the numbers of the hazard catalogue, and the test that provokes it.
-This file is generated from `operator/tests/matrix/rows.rs`: run `cargo xtask fix`.
+This file is generated from `operator/src/tests/matrix/rows.rs`: run `cargo xtask fix`.
 
 - **Guard** is what keeps the hazard from doing harm; **missed by** is what happens when that guard is taken out. A name there is a
   planted bug (`operator/faults.diff`): `cargo xtask faults` builds a copy of the operator with all of them, lets one live at a
@@ -22,7 +22,7 @@ This file is generated from `operator/tests/matrix/rows.rs`: run `cargo xtask fi
   `QUORATE_PLAN_SEED=7 cargo test -p quorate-operator cluster_converges`, or
   `QUORATE_PASS_SEED=7 cargo test -p quorate-operator cluster_on_kubernetes`.
 - Beside these, a crash before and after every effect, a lost reply, 409, 429, 503 although it was done, and calls to members that
-  are refused, late or lost meet every write and every call of a cluster's life (`operator/tests/kubernetes/passes.rs`).
+  are refused, late or lost meet every write and every call of a cluster's life (`operator/src/tests/kubernetes/passes.rs`).
 
 | | What could happen | Guard | Fault | Test | Missed by | Seed |
 |---|---|---|---|---|---|---|

@@ -6,8 +6,7 @@
 //! `reconcile` (the six calls), `platform` (effects). Must not know: the consensus core or the
 //! node; members are seen only through the API.
 //!
-//! Only what `quorate` and the simulator use is exported: the tests in `tests/` are modules of
-//! this crate.
+//! The crate exports only what `quorate` and the simulator use.
 
 mod certificates;
 mod crd;
@@ -28,7 +27,6 @@ mod settings;
 pub mod sim;
 mod status;
 #[cfg(test)]
-#[path = "../tests/main.rs"]
 mod tests;
 mod validate;
 

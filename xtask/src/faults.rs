@@ -58,7 +58,7 @@ pub fn run(options: &Options) -> Result<()> {
     if !missed.is_empty() {
         bail!(
             "{} guards can be taken out and the test named for them passes: {}. Mend the test, or \
-             the row in operator/tests/matrix/rows.rs",
+             the row in operator/src/tests/matrix/rows.rs",
             missed.len(),
             missed.join("; ")
         );
@@ -186,7 +186,7 @@ impl Build {
             let path = file.strip_prefix(root)?.strip_suffix(".rs")?;
             Some(path.replace('/', "::").replace("::mod", ""))
         };
-        if let Some(module) = module("operator/tests/") {
+        if let Some(module) = module("operator/src/tests/") {
             return Ok((format!("tests::{module}::{name}"), None));
         }
         let module = module("operator/src/")

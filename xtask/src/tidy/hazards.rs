@@ -34,7 +34,7 @@ fn check(text: &str, file: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Findin
         let start = format!("| H{number} | ");
         let Some(row) = text.lines().find(|line| line.starts_with(&start)) else {
             found.push(format!(
-                "{DOCUMENT}: H{number} has no row in operator/tests/matrix/rows.rs"
+                "{DOCUMENT}: H{number} has no row in operator/src/tests/matrix/rows.rs"
             ));
             continue;
         };

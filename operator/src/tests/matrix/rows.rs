@@ -166,15 +166,15 @@ const fn elsewhere(file: &'static str, name: &'static str) -> Proof {
     }
 }
 
-const PASSES: &str = "operator/tests/kubernetes/passes.rs";
-const REQUESTS: &str = "operator/tests/kubernetes/requests.rs";
-const REFUSED: &str = "operator/tests/kubernetes/refused.rs";
-const SETTINGS: &str = "operator/tests/kubernetes/settings.rs";
-const HAZARD: &str = "operator/tests/kubernetes/hazards.rs";
-const CERTIFICATES: &str = "operator/tests/kubernetes/certificates.rs";
-const MARKS: &str = "operator/tests/kubernetes/marks.rs";
-const OBJECTS: &str = "operator/tests/kubernetes/objects.rs";
-const CONVERGENCE: &str = "operator/tests/convergence.rs";
+const PASSES: &str = "operator/src/tests/kubernetes/passes.rs";
+const REQUESTS: &str = "operator/src/tests/kubernetes/requests.rs";
+const REFUSED: &str = "operator/src/tests/kubernetes/refused.rs";
+const SETTINGS: &str = "operator/src/tests/kubernetes/settings.rs";
+const HAZARD: &str = "operator/src/tests/kubernetes/hazards.rs";
+const CERTIFICATES: &str = "operator/src/tests/kubernetes/certificates.rs";
+const MARKS: &str = "operator/src/tests/kubernetes/marks.rs";
+const OBJECTS: &str = "operator/src/tests/kubernetes/objects.rs";
+const CONVERGENCE: &str = "operator/src/tests/convergence.rs";
 const ACCESS: &str = "operator/src/platform/kubernetes/access.rs";
 const WATCH: &str = "operator/src/process/watch.rs";
 const QUEUE: &str = "operator/src/process/queue.rs";
@@ -539,7 +539,7 @@ pub const ROWS: &[Row] = &[
         script("h09_h59_timeout_is_no_evidence", "TimeoutIsAbsence"),
         script("recover_h59_never_by_itself", "RecoverUnasked"),
         script("recover_waits_for_the_outage_to_last", "RecoverAtOnce"),
-        elsewhere("operator/tests/kubernetes/clocks.rs", "outage_is_measured_by_the_clock_of_the_api_server"),
+        elsewhere("operator/src/tests/kubernetes/clocks.rs", "outage_is_measured_by_the_clock_of_the_api_server"),
         script("recover_h59_one_may_still_serve", "RecoverBesideOthers"),
         elsewhere("node/member/src/tests/recover.rs", "p39_the_old_majority_that_comes_back_serves_nobody"),
     ]),

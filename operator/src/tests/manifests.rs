@@ -17,9 +17,9 @@ fn check(text: &str) -> Result<KvCluster, String> {
 
 #[test]
 fn the_examples_of_the_readme_are_valid_and_warn_of_nothing() {
-    let local = include_str!("../../deploy/examples/kvcluster.yaml");
+    let local = include_str!("../../../deploy/examples/kvcluster.yaml");
     assert_eq!(check(local).expect("valid").spec.replicas, 3);
-    let cluster = check(include_str!("../../deploy/examples/kubernetes.yaml")).expect("valid");
+    let cluster = check(include_str!("../../../deploy/examples/kubernetes.yaml")).expect("valid");
     let desired = validate(&cluster, &Record::default(), member_settings).expect("valid");
     assert_eq!((desired.replicas, desired.warnings), (3, Vec::new()));
 }
