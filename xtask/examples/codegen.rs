@@ -9,7 +9,7 @@
 use anyhow::{Context, Result, bail};
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorSet};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::fs;
 use std::path::Path;
 

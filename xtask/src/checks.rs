@@ -2,7 +2,7 @@
 
 use crate::{chart, faults, planted, tidy};
 use anyhow::{Result, bail};
-use quorate_tools::{go, shell};
+use quorate_support::{go, shell};
 use std::time::Instant;
 
 /// Kubernetes 1.37. A table of a later release reads the objects of earlier ones.

@@ -3,7 +3,7 @@
 use crate::cluster::{self, Cluster};
 use crate::{checks, packages};
 use anyhow::{Result, ensure};
-use quorate_tools::shell;
+use quorate_support::shell;
 
 const BASE_PORT: u16 = 24_790;
 

@@ -2,7 +2,7 @@
 //! that comparisons run the same command line against both. Members die with the value.
 
 use anyhow::{Context, Result, bail};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};

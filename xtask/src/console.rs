@@ -3,7 +3,7 @@
 
 use crate::{cluster, packages};
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 
 #[derive(clap::Args)]
 pub struct Options {

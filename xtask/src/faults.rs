@@ -6,7 +6,7 @@
 
 use crate::{checks, planted};
 use anyhow::{Context, Result, bail};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 

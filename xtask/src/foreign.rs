@@ -3,7 +3,7 @@
 
 use crate::{cluster, packages};
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::path::Path;
 
 /// The system's own, which the user that PostgreSQL runs as can read.

@@ -2,7 +2,7 @@
 
 use crate::cluster;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 use sha2::{Digest, Sha256};
 use std::env::consts::{ARCH, OS};
 use std::fs;

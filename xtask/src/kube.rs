@@ -1,25 +1,25 @@
-//! `cargo xtask kube` and `cargo xtask image` are the program of `kube-bench/`. It is compiled when
+//! `cargo xtask kube` and `cargo xtask image` are the program of `e2e/`. It is compiled when
 //! it is asked for: no other command waits for what it needs.
 
 use crate::checks::built;
 use anyhow::{Error, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::os::unix::process::CommandExt;
 
 /// Becomes that program: its exit code is ours, and so is the signal that ends it. Returns only if
 /// it cannot be built or started.
 pub fn exec(command: &str, args: &[String]) -> Error {
-    let program = match built("--bin", "kube-bench") {
+    let program = match built("--bin", "e2e") {
         Ok(program) => program,
         Err(error) => return error,
     };
     let mut program = shell::command(&program);
     // Paths among the arguments are meant from where the caller stands.
     let failed = program.arg(command).args(args).current_dir(".").exec();
-    Error::new(failed).context("cannot start kube-bench")
+    Error::new(failed).context("cannot start e2e")
 }
 
 /// Runs that program as a step of something longer.
 pub fn run(args: &[&str]) -> Result<()> {
-    shell::run(&built("--bin", "kube-bench")?, args)
+    shell::run(&built("--bin", "e2e")?, args)
 }

@@ -97,7 +97,7 @@ enum Command {
     },
 }
 
-/// Arguments that `kube-bench` reads, `--help` among them.
+/// Arguments that `e2e` reads, `--help` among them.
 #[derive(Args)]
 struct OfKubeBench {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

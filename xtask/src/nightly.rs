@@ -3,7 +3,7 @@
 use crate::{bench, checks, compat, console, faults, foreign, kube, planted};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use quorate_tools::shell;
+use quorate_support::shell;
 
 /// Each can be run by itself.
 #[derive(Clone, Copy, ValueEnum)]

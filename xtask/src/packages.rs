@@ -1,7 +1,7 @@
 //! Programs of the system that a task needs.
 
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 
 /// Installs Debian's packages, separated by spaces, unless the program is there.
 pub fn need(program: &str, packages: &str) -> Result<()> {

@@ -3,7 +3,7 @@
 //! What is shipped never has them. Must not know: what a bug does.
 
 use anyhow::{Context, Result, bail};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 
 use crate::checks;
 use anyhow::{Context, Result, ensure};
-use quorate_tools::{go, shell};
+use quorate_support::{go, shell};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};

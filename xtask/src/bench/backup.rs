@@ -4,7 +4,7 @@ use super::control;
 use super::load::{ETCD, QUORATE, Stage, Trial, above};
 use crate::cluster::Cluster;
 use anyhow::{Context, Result, ensure};
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::Value;
 use std::process::{Command, Stdio};
 use std::time::Instant;

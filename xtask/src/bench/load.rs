@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail, ensure};
-use quorate_tools::etcd::Tools;
+use quorate_support::etcd::Tools;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};

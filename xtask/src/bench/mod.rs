@@ -12,7 +12,7 @@ use crate::cluster;
 use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use quorate_tools::{etcd, shell};
+use quorate_support::{etcd, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

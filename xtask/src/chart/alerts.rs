@@ -4,7 +4,7 @@ use super::tools::Tools;
 use super::yaml;
 use crate::tidy::Finding;
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::Value;
 use std::path::PathBuf;
 

@@ -7,7 +7,7 @@ use super::promql::{self, Selector};
 use super::tools::Tools;
 use crate::tidy::Finding;
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

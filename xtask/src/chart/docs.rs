@@ -3,7 +3,7 @@
 
 use crate::tidy::Finding;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::collections::BTreeSet;
 
 const TROUBLESHOOTING: &str = "docs/troubleshooting.md";

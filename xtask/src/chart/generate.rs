@@ -5,7 +5,7 @@
 use super::{dashboards, render, values};
 use crate::tidy::Finding;
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 
 const FIX: &str = "cargo xtask fix";
 

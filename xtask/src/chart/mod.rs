@@ -19,7 +19,7 @@ mod values;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -40,7 +40,7 @@ pub struct Options {
     /// members.
     #[arg(long)]
     scrape: bool,
-    /// Also scrape an operator and its cluster on the Kubernetes bench, and ask every query.
+    /// Also scrape an operator and its cluster on the Kubernetes test cluster, and ask every query.
     #[arg(long)]
     live: bool,
     /// With `--live`: use this run, instead of starting one.
@@ -49,7 +49,7 @@ pub struct Options {
     /// With `--live`: how the image's program is compiled.
     #[arg(long, value_parser = ["release", "tests"], default_value = "release")]
     profile: String,
-    /// A part of `--live`: the half that runs in the network of the bench.
+    /// A part of `--live`: the half that runs in the network of the test cluster.
     #[arg(long, hide = true)]
     inside: bool,
 }

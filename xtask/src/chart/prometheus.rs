@@ -37,7 +37,7 @@ impl Prometheus {
     /// and evaluates the alerts of this repository.
     pub fn start(tools: &Tools, dir: &Path, port: u16, scrape_configs: &str) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let rules = quorate_tools::shell::root().join("deploy/alerts");
+        let rules = quorate_support::shell::root().join("deploy/alerts");
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
              rule_files: ['{}/*.yaml']\nscrape_configs:\n{scrape_configs}",

@@ -10,7 +10,7 @@ use super::tools::Tools;
 use super::{chart, settle};
 use crate::tidy::Finding;
 use anyhow::{Context, Result, bail};
-use quorate_tools::shell;
+use quorate_support::shell;
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
 use std::process::Command;

@@ -2,7 +2,7 @@
 //! it: one that returns nothing is a panel that stays empty.
 //!
 //! `local` starts three members on loopback and needs nothing else. `live` does it where users do:
-//! with an operator and a cluster on the Kubernetes bench, in whose network this program starts
+//! with an operator and a cluster on the Kubernetes test cluster, in whose network this program starts
 //! itself again, as `inside`. Must not know: what the queries say.
 
 use super::dashboards::{questions, reporter};
@@ -11,7 +11,7 @@ use super::tools::Tools;
 use crate::cluster::{self, Cluster};
 use crate::kube;
 use anyhow::{Context, Result, bail, ensure};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -20,7 +20,7 @@ use std::time::Duration;
 /// Client port of the first member; the others follow at a distance of ten.
 const BASE_PORT: u16 = 35_100;
 const PROMETHEUS_PORT: u16 = 35_190;
-/// The operator's page on the bench.
+/// The operator's page on the test cluster.
 const OPERATOR_PORT: u16 = 35_180;
 /// Where a member on Kubernetes serves clients, and its metrics.
 const CLIENT_PORT: u16 = 2379;
@@ -48,7 +48,7 @@ pub fn local(tools: &Tools) -> Result<()> {
     report("members on loopback", questions.len(), &open)
 }
 
-/// Builds the image and does the rest `inside` a bench: the one that is named, or one that lasts as
+/// Builds the image and does the rest `inside` a test cluster: the one that is named, or one that lasts as
 /// long as the check.
 pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     let image = shell::target().join("image/live.tar");
@@ -65,7 +65,7 @@ pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     }
 }
 
-/// A cluster and an operator, in the network and with the credentials of a bench; all queries are
+/// A cluster and an operator, in the network and with the credentials of a test cluster; all queries are
 /// asked.
 pub fn inside(tools: &Tools) -> Result<()> {
     let dir = folder("live");
@@ -186,12 +186,12 @@ impl LiveCluster {
 
 impl Drop for LiveCluster {
     fn drop(&mut self) {
-        // While the operator is there to let it go. The bench may be somebody's: leave nothing.
+        // While the operator is there to let it go. The test cluster may be somebody's: leave nothing.
         let delete = ["delete", "-n", NAMESPACE, "kvc/demo", "--timeout=60s"];
         let deleted = kubectl(&delete);
         let namespace = ["delete", "namespace", NAMESPACE, "--wait=false"];
         if let Err(error) = deleted.and(kubectl(&namespace)) {
-            eprintln!("chart: the live cluster is left on the bench: {error:#}");
+            eprintln!("chart: the live cluster is left on the test cluster: {error:#}");
         }
         let _ = self.0.kill();
         let _ = self.0.wait();

@@ -5,7 +5,7 @@
 //! there (Debian: kubernetes-client). The first build takes about five minutes on two cores.
 
 use anyhow::{Context, Result, bail};
-use quorate_tools::{go, shell};
+use quorate_support::{go, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

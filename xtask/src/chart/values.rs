@@ -6,7 +6,7 @@
 use super::{chart, yaml};
 use crate::tidy::Finding;
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::Value;
 use std::fmt::Write;
 

@@ -2,7 +2,7 @@
 
 use super::script::{self, Step};
 use anyhow::{Result, ensure};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::path::Path;
 
 /// What is not compared, by how it begins.

@@ -6,7 +6,7 @@ use super::gateway::Connection;
 use super::generated::{Generator, USERS};
 use crate::cluster::{self, Cluster, Server};
 use anyhow::{Context, Result, bail};
-use quorate_tools::etcd;
+use quorate_support::etcd;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ use crate::cluster;
 use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail};
 use player::Player;
-use quorate_tools::{etcd, shell};
+use quorate_support::{etcd, shell};
 use script::Step;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, ensure};
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -9,7 +9,7 @@
 //! Must not know: how members are asked.
 
 use super::player::Member;
-use quorate_tools::etcd;
+use quorate_support::etcd;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -5,7 +5,7 @@
 
 use super::Finding;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 
 use super::Finding;
 use anyhow::{Context, Result};
-use quorate_tools::shell;
+use quorate_support::shell;
 use serde_json::Value;
 use std::path::Path;
 
@@ -20,9 +20,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "quorate-sim",
         &["quorate-raft", "quorate-node", "quorate-operator"],
     ),
-    ("quorate-tools", &[]),
-    ("kube-bench", &["quorate-tools"]),
-    ("xtask", &["quorate-tools"]),
+    ("quorate-support", &[]),
+    ("e2e", &["quorate-support"]),
+    ("xtask", &["quorate-support"]),
     ("workspace-hack", &[]),
 ];
 

@@ -3,7 +3,7 @@
 
 use super::Finding;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 
 /// Hazards of the matrix, H1 to this.
 const HAZARDS: u32 = 66;

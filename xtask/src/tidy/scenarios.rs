@@ -3,7 +3,7 @@
 
 use super::Finding;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::collections::BTreeSet;
 
 const DOCUMENT: &str = "docs/scenarios.md";

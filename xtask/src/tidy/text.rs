@@ -2,7 +2,7 @@
 
 use super::Finding;
 use anyhow::Result;
-use quorate_tools::shell;
+use quorate_support::shell;
 use std::path::{Path, PathBuf};
 
 /// Production lines of one file, tests left out.
@@ -12,15 +12,7 @@ const COLUMNS_MAX: usize = 100;
 /// Lines of one golden script, expected output included.
 const SCRIPT_LINES_MAX: usize = 400;
 const CRATES: &[&str] = &[
-    "raft",
-    "api",
-    "node",
-    "operator",
-    "cli",
-    "sim",
-    "tools",
-    "kube-bench",
-    "xtask",
+    "raft", "api", "node", "operator", "cli", "sim", "tools", "e2e", "xtask",
 ];
 
 fn sources() -> Result<Vec<PathBuf>> {

@@ -1,0 +1,49 @@
+//! The `Dockerfile` and `cargo xtask image` build the same image: compares the first with the
+//! constants of the second.
+
+use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STATIC_FLAGS, USER};
+use quorate_support::shell;
+
+#[test]
+fn the_dockerfile_builds_the_same_image() {
+    let read = |name| shell::read(&shell::root().join(name)).expect("a file of the repository");
+    let (dockerfile, toolchain) = (read("Dockerfile"), read("rust-toolchain.toml"));
+    let mut lines = toolchain.lines();
+    let toolchain = lines.find_map(|line| line.strip_prefix("channel = "));
+    let toolchain = toolchain.expect("a channel").trim_matches('"');
+    let none: [&str; 0] = [];
+    assert_eq!(
+        missing(&dockerfile, toolchain),
+        none,
+        "lines that the Dockerfile must have"
+    );
+    let planted = dockerfile.replace("USER 65532:65532", "USER root");
+    assert_eq!(missing(&planted, toolchain), ["USER 65532:65532"]);
+}
+
+fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
+    let mut wanted = vec![
+        format!("FROM rust:{toolchain}-slim-bookworm AS build"),
+        format!("ENV RUSTFLAGS=\"{STATIC_FLAGS}\""),
+        "FROM scratch".to_owned(),
+        format!("USER {USER}"),
+        format!("ENTRYPOINT [\"{PROGRAM}\"]"),
+        format!("ENV {PATH_VARIABLE}"),
+        format!("EXPOSE {}", numbers(PORTS)),
+        format!("    ln -s quorate /image{ETCD_LINK} && \\"),
+        format!("    echo '{}' > /image/etc/passwd && \\", PASSWD.trim_end()),
+        format!("    echo '{}' > /image/etc/group", GROUP.trim_end()),
+        "ARG VERSION".to_owned(),
+        "LABEL org.opencontainers.image.version=$VERSION".to_owned(),
+    ];
+    for (name, value) in LABELS {
+        wanted.push(format!("LABEL {name}=\"{value}\""));
+    }
+    wanted.retain(|line| !dockerfile.lines().any(|has| has == line));
+    wanted
+}
+
+fn numbers(ports: &[u16]) -> String {
+    let texts: Vec<String> = ports.iter().map(u16::to_string).collect();
+    texts.join(" ")
+}

@@ -1,0 +1,245 @@
+//! What `cargo xtask kube` and `cargo xtask image` start: a real one-node Kubernetes on this
+//! machine, the scenarios that run on it, and the container image that they need.
+//!
+//! The control plane, a kubelet with containerd, DNS and volumes, in a network, process and mount
+//! namespace of its own: several runs exist side by side, nothing leads out of them, and nothing of
+//! them is left. Needs root and Go; `packages` lists what it takes from Debian.
+//!
+//! Who does what: `up` starts the `holder`, which starts the first process of the namespaces
+//! (`inside`), which starts the supervisor (`inside`), which starts the `processes`. Each of them
+//! ends when the one before it does.
+//!
+//! It has not: a second node, enforcement of network policies, load balancers, a way to pull
+//! images.
+
+mod build;
+mod cgroups;
+mod config;
+mod down;
+mod holder;
+mod image;
+mod inside;
+mod kube;
+mod network;
+mod packages;
+mod preflight;
+mod processes;
+mod provisioner;
+mod run;
+mod scenarios;
+mod traces;
+mod up;
+mod versions;
+
+use anyhow::{Context, Result, bail};
+use clap::{Parser, Subcommand};
+use kube::Kube;
+use run::Run;
+use std::path::PathBuf;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+
+// Under the name by which people call it: it stands in every usage line.
+#[derive(Parser)]
+#[command(name = "cargo xtask", bin_name = "xtask", max_term_width = 100)]
+enum Cli {
+    /// Builds the container image without a registry, as the Dockerfile does.
+    Image(image::Options),
+    /// A real one-node Kubernetes in namespaces of its own, and the tests that need one.
+    Kube {
+        #[command(subcommand)]
+        command: KubeCommand,
+    },
+}
+
+#[derive(Subcommand)]
+enum KubeCommand {
+    /// Builds every program of the test cluster into a cache, once: in 8 minutes on two idle cores, in up
+    /// to 40 on busy ones.
+    Build,
+    /// Says whether this machine can run the test cluster; fails with what it lacks.
+    Able,
+    /// Starts a run and leaves it running.
+    Up(up::Options),
+    /// Ends runs and removes every trace of them.
+    Down {
+        /// Which run; all of them when left out.
+        name: Option<String>,
+    },
+    /// Lists the runs.
+    List,
+    /// Runs a command in a run's network with its kubectl, helm and credentials.
+    Exec {
+        /// Which run; may be left out when there is only one.
+        #[arg(long)]
+        name: Option<String>,
+        /// The command and its arguments.
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        command: Vec<String>,
+    },
+    /// Starts a run for one command, which finds itself in it as with `exec`, and ends it.
+    Run {
+        /// Image archives to load into the node.
+        #[arg(long = "image")]
+        images: Vec<PathBuf>,
+        /// The command and its arguments.
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        command: Vec<String>,
+    },
+    /// Loads an image archive into a run's node.
+    Load {
+        /// Which run; may be left out when there is only one.
+        #[arg(long)]
+        name: Option<String>,
+        /// The archive, as `cargo xtask image` writes it.
+        archive: PathBuf,
+    },
+    /// Starts a run, loads the image, runs the scenarios, and removes the run.
+    Test(scenarios::Options),
+    /// A part of `up`: outside the namespaces, holds a run.
+    #[command(hide = true)]
+    Hold {
+        /// The run.
+        name: String,
+    },
+    /// A part of `up`: the first process inside.
+    #[command(hide = true)]
+    FirstProcess {
+        /// The run.
+        name: String,
+    },
+    /// A part of `up`: keeps the processes inside running.
+    #[command(hide = true)]
+    Supervise {
+        /// The run.
+        name: String,
+    },
+}
+
+fn main() -> ExitCode {
+    let result = match Cli::parse() {
+        Cli::Image(options) => image::build(&options).map(drop),
+        Cli::Kube { command } => run(command),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("cargo xtask: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Fails with the logs' last lines where a process of the run is to blame.
+fn run(command: KubeCommand) -> Result<()> {
+    match command {
+        KubeCommand::Build => {
+            packages::install()?;
+            let folder = build::build()?;
+            println!("kube build: all programs are in {}", folder.display());
+            Ok(())
+        }
+        KubeCommand::Able => {
+            preflight::check()?;
+            println!("kube able: this machine can run the test cluster");
+            Ok(())
+        }
+        KubeCommand::Up(options) => up::stay(&options),
+        KubeCommand::Down { name } => down::down(name.as_deref()),
+        KubeCommand::List => {
+            for run in Run::all() {
+                match Kube::attach(&run) {
+                    Ok(kube) => println!("{}: running\n{}", run.name(), kube.how_to_enter()),
+                    Err(_) => println!("{}: not running; `cargo xtask kube down`", run.name()),
+                }
+            }
+            Ok(())
+        }
+        KubeCommand::Exec { name, command } => execute(&Kube::attach(&chosen(name)?)?, &command),
+        KubeCommand::Run { images, command } => {
+            let started = up::start(&up::Options {
+                images,
+                ..up::Options::default()
+            })?;
+            let done = execute(&started.kube, &command);
+            done.and(started.end())
+        }
+        KubeCommand::Load { name, archive } => {
+            Kube::attach(&chosen(name)?)?.load(&archive.canonicalize()?)
+        }
+        KubeCommand::Test(options) => scenarios::test(&options),
+        KubeCommand::Hold { name } => holder::hold(&Run::named(&name)?),
+        KubeCommand::FirstProcess { name } => inside::first_process(&Run::named(&name)?),
+        KubeCommand::Supervise { name } => inside::supervise(&Run::named(&name)?),
+    }
+}
+
+/// Runs a command in a run's network with its output shown, and fails when it fails.
+fn execute(kube: &Kube, command: &[String]) -> Result<()> {
+    let (program, args) = command.split_first().context("a command")?;
+    let status = kube.command(program).args(args).status();
+    let status = status.with_context(|| format!("cannot start {program}"))?;
+    if !status.success() {
+        bail!("{program} ended with {status}");
+    }
+    Ok(())
+}
+
+/// The run that was named, or the only one.
+fn chosen(name: Option<String>) -> Result<Run> {
+    if let Some(name) = name {
+        return Run::named(&name);
+    }
+    let mut all = Run::all();
+    match (all.pop(), all.is_empty()) {
+        (Some(only), true) => Ok(only),
+        (None, _) => bail!("no run exists: start one with `cargo xtask kube up`"),
+        (Some(_), false) => bail!("several runs exist: choose one of `cargo xtask kube list`"),
+    }
+}
+
+/// Runs a small tool to its end, silently unless it fails.
+fn shell_in(program: &str, args: &[&str]) -> Result<()> {
+    let output = Command::new(program)
+        .args(args)
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("cannot start {program}: is it installed?"))?;
+    if !output.status.success() {
+        bail!(
+            "`{program} {}`: {}",
+            args.join(" "),
+            String::from_utf8_lossy(&output.stderr).trim()
+        );
+    }
+    Ok(())
+}
+
+/// A short pause between two looks at a real process.
+fn poll() {
+    std::thread::sleep(Duration::from_millis(50));
+}
+
+/// Looks again and again until `holds`, or fails after `longest` with a message that says what was
+/// waited for.
+fn wait_until(what: &str, longest: Duration, mut holds: impl FnMut() -> bool) -> Result<()> {
+    try_wait_until(what, longest, || Ok(holds()))
+}
+
+/// Like [`wait_until`], and gives up at the first error.
+fn try_wait_until(
+    what: &str,
+    longest: Duration,
+    mut holds: impl FnMut() -> Result<bool>,
+) -> Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
+    let deadline = Instant::now() + longest;
+    while !holds()? {
+        #[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
+        if Instant::now() > deadline {
+            bail!("waited {} s, in vain, until {what}", longest.as_secs());
+        }
+        poll();
+    }
+    Ok(())
+}

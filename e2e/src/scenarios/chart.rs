@@ -1,0 +1,182 @@
+//! The chart as a user installs it, in a namespace that enforces restricted pod security.
+
+use super::{Kube, manifests};
+use crate::wait_until;
+use anyhow::{Context, Result, bail};
+use quorate_support::shell;
+use std::time::Duration;
+
+pub const SYSTEM: &str = "quorate-system";
+const RELEASE: &str = "quorate";
+/// How long an operator that is Ready may take to its first pass: it may have to wait until the
+/// Lease of one that was killed has run out.
+const PASS_MAX: Duration = Duration::from_secs(60);
+const OPERATOR_LABEL: &str = "app.kubernetes.io/name=quorate-operator";
+
+/// Installs the chart. A release that is there already, of a run that stayed, is brought to this
+/// tree's chart, and its operator to this tree's image.
+pub fn ensure_installed(kube: &Kube) -> Result<()> {
+    create_namespace(kube, SYSTEM)?;
+    if helm(kube, &["status", RELEASE]).is_ok() {
+        if upgrade(kube, &[]).is_ok() {
+            return restart_operator(kube);
+        }
+        // A helm that was interrupted has left a release that it refuses to change.
+        uninstall(kube)?;
+        return install(kube);
+    }
+    // The chart brings the CRD and takes over none that others applied.
+    kube.kubectl(&[
+        "delete",
+        "crd",
+        manifests::CRD_NAME,
+        "--ignore-not-found",
+        "--timeout=60s",
+    ])?;
+    install(kube)
+}
+
+/// `helm install`, and waits until the operator is Ready.
+pub fn install(kube: &Kube) -> Result<()> {
+    with_chart(kube, "install", &[], &[])
+}
+
+/// Installs the operator with kubectl, and lets `helm install` take it over, by the commands of
+/// `docs/install.md`.
+pub fn take_over(kube: &Kube) -> Result<()> {
+    let manifest = shell::root().join("deploy/install.yaml");
+    let manifest = manifest.to_string_lossy();
+    kube.kubectl(&["apply", "--server-side", "--filename", &manifest])?;
+    wait_for_operator(kube)?;
+    let flags = ["--take-ownership", "--force-conflicts"];
+    with_chart(kube, "install", &flags, &[])
+}
+
+/// `helm upgrade` to the defaults and these values, as in `logLevel=debug`.
+pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
+    // The number of operators may have been set past the chart, which has the last word here.
+    with_chart(kube, "upgrade", &["--force-conflicts"], values)
+}
+
+/// `helm uninstall`; the CRD and the clusters stay.
+pub fn uninstall(kube: &Kube) -> Result<()> {
+    helm(kube, &["uninstall", RELEASE, "--wait", "--timeout=60s"]).map(drop)
+}
+
+pub fn test(kube: &Kube) -> Result<()> {
+    helm(kube, &["test", RELEASE, "--logs", "--timeout=60s"]).map(drop)
+}
+
+fn with_chart(kube: &Kube, verb: &str, flags: &[&str], values: &[&str]) -> Result<()> {
+    let chart = shell::root().join("charts/quorate-operator");
+    let chart = chart.to_string_lossy();
+    let mut args = vec![verb, RELEASE, &chart, "--wait", "--timeout=90s"];
+    args.extend(flags);
+    for value in values {
+        args.extend(["--set", value]);
+    }
+    helm(kube, &args).map(drop).map_err(|error| {
+        let pods = kube.kubectl(&["describe", "pods", "--namespace", SYSTEM]);
+        let pods = pods.unwrap_or_default();
+        error.context(format!("{pods}\n{}", operator_log(kube, 30)))
+    })
+}
+
+fn helm(kube: &Kube, args: &[&str]) -> Result<String> {
+    let output = kube
+        .command("helm")
+        .args(args)
+        .args(["--namespace", SYSTEM])
+        .output()
+        .context("cannot start helm")?;
+    if !output.status.success() {
+        bail!(
+            "`helm {}`: {}",
+            args.join(" "),
+            String::from_utf8_lossy(&output.stderr).trim()
+        );
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Makes a namespace that enforces restricted pod security, unless it is there.
+pub fn create_namespace(kube: &Kube, name: &str) -> Result<()> {
+    kube.apply(&format!(
+        "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {name}\n  labels:\n    \
+         pod-security.kubernetes.io/enforce: restricted\n"
+    ))
+}
+
+/// Replaces the operator's pod and waits until the new one is Ready.
+pub fn restart_operator(kube: &Kube) -> Result<()> {
+    let deployment = "deployment/quorate-operator";
+    kube.kubectl(&["rollout", "restart", "--namespace", SYSTEM, deployment])?;
+    wait_for_operator(kube)
+}
+
+/// Waits until as many operator pods are Ready as there should be.
+pub fn wait_for_operator(kube: &Kube) -> Result<()> {
+    let args = [
+        "rollout",
+        "status",
+        "--namespace",
+        SYSTEM,
+        "deployment/quorate-operator",
+        "--timeout=90s",
+    ];
+    let waited = kube.kubectl(&args).map(drop);
+    waited.map_err(|error| error.context(operator_log(kube, 30)))
+}
+
+/// Sets the number of operator pods, past the chart, and waits until all are Ready.
+pub fn scale_operator(kube: &Kube, replicas: usize) -> Result<()> {
+    let replicas = format!("--replicas={replicas}");
+    let deployment = "deployment/quorate-operator";
+    kube.kubectl(&["scale", "--namespace", SYSTEM, deployment, &replicas])?;
+    wait_for_operator(kube)
+}
+
+/// Waits until the operator has made a pass since it started, by its metrics.
+pub fn wait_for_passes(kube: &Kube) -> Result<()> {
+    let path =
+        format!("/api/v1/namespaces/{SYSTEM}/services/quorate-operator-metrics:8080/proxy/metrics");
+    wait_until("the operator has made a pass", PASS_MAX, || {
+        let metrics = kube.kubectl(&["get", "--raw", &path]).unwrap_or_default();
+        let passes = metrics
+            .lines()
+            .filter(|line| line.starts_with("quorate_operator_reconciles_total{"))
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+        passes.sum::<f64>() >= 1.0
+    })
+    .map_err(|error| error.context(operator_log(kube, 30)))
+}
+
+/// Removes the operator's pods from Kubernetes, and lets the Deployment make new ones. One that
+/// was killed would be started again too, but after a pause that doubles each time.
+pub fn replace_pods(kube: &Kube) -> Result<()> {
+    kube.kubectl(&[
+        "delete",
+        "pods",
+        "--namespace",
+        SYSTEM,
+        "--selector",
+        OPERATOR_LABEL,
+        "--force",
+        "--grace-period=0",
+        "--wait=false",
+    ])
+    .map(drop)
+}
+
+pub fn operator_log(kube: &Kube, lines: u32) -> String {
+    let tail = format!("--tail={lines}");
+    let args = [
+        "logs",
+        "--namespace",
+        SYSTEM,
+        "--selector",
+        OPERATOR_LABEL,
+        &tail,
+    ];
+    kube.kubectl(&args).unwrap_or_default()
+}

@@ -1,0 +1,47 @@
+//! What a user does first: install the chart, apply the example, use the cluster, scale it.
+
+use super::cluster::{self, Cluster};
+use super::{Kube, chart, now, seconds_since};
+use anyhow::{Result, ensure};
+use quorate_support::shell;
+use std::time::Duration;
+
+/// How long the first cluster may take. A machine that does other work too is slower than the aim
+/// of 15 s, which a person reads off the printed figure.
+const AVAILABLE_MAX: Duration = Duration::from_secs(90);
+
+/// Applies the example and counts the seconds until it is Available and has three Ready voters;
+/// writes through one member, reads through each; `helm test` passes.
+pub fn first_cluster(kube: &Kube) -> Result<()> {
+    chart::test(kube)?;
+    let example = shell::read(&shell::root().join("deploy/examples/kvcluster.yaml"))?;
+    let start = now();
+    let cluster = Cluster::create(kube, "first", &example)?;
+    cluster.wait("the example is Available", AVAILABLE_MAX, |object| {
+        cluster::has(object, "Available", "True")
+    })?;
+    println!("  Available {:.1} s after the apply", seconds_since(start));
+    cluster.wait_converged(3)?;
+    println!(
+        "  three voters Ready {:.1} s after the apply",
+        seconds_since(start)
+    );
+    cluster.quorate(&cluster.pod(0), &["put", "a", "b"])?;
+    for slot in 0..3 {
+        let got = cluster.quorate(&cluster.pod(slot), &["get", "a"])?;
+        ensure!(
+            got.lines().any(|line| line == "b"),
+            "slot {slot} has {got:?}"
+        );
+    }
+    // What the README tells people to wait for.
+    cluster.kubectl(&[
+        "wait",
+        "--for=condition=Ready",
+        "kvc/example",
+        "--timeout=60s",
+    ])?;
+    let columns = cluster.kubectl(&["get", "kvc"])?;
+    ensure!(columns.contains("3/3"), "kubectl get kvc printed {columns}");
+    cluster.clear()
+}

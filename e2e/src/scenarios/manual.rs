@@ -1,0 +1,258 @@
+//! The commands of the manual, given to a real API server as they are printed.
+//!
+//! What the README says about Kubernetes is done for real, as a newcomer does it. Everything else
+//! that changes something is only tried (`--dry-run=server`): that it is accepted is shown here,
+//! what it does by the other scenarios.
+
+use super::chart::create_namespace;
+use super::cluster::plain;
+use super::{Kube, now, seconds_since};
+use crate::wait_until;
+use anyhow::{Context, Result, ensure};
+use quorate_support::shell;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+const PAGES: &[&str] = &[
+    "README.md",
+    "docs/install.md",
+    "docs/operate.md",
+    "docs/runbook.md",
+    "docs/security.md",
+    "docs/troubleshooting.md",
+];
+/// The clusters that the pages speak of, and their namespace.
+const CLUSTERS: &[&str] = &["demo", "orders", "example"];
+const NAMESPACE: &str = "data";
+/// Where the README is followed.
+const NEWCOMER: &str = "newcomer";
+/// The part of it that is followed.
+const FOLLOWED: &str = "## On Kubernetes\n";
+/// What the test cluster has done in its own way: the image is there, and so is the operator.
+const DONE: &[&str] = &["docker ", "kind ", "helm "];
+/// How long a forwarded port may take to be open.
+const FORWARDED_MAX: Duration = Duration::from_secs(30);
+/// Verbs that change something.
+const CHANGES: &[&str] = &[
+    "annotate", "apply", "delete", "drain", "label", "patch", "scale",
+];
+/// Verbs that only look, and end by themselves.
+const LOOKS: &[&str] = &["describe", "get"];
+/// What needs a member that runs, or an API server without the chart; other checks do it.
+const ELSEWHERE: &[&str] = &[
+    "deploy/install.yaml",
+    "get secret",
+    "kubectl quorate",
+    "logs",
+    "port-forward",
+    "rollout",
+];
+
+/// The README leads to a cluster that takes a write, and every other command that the manual prints
+/// is accepted.
+pub fn commands(kube: &Kube) -> Result<()> {
+    follow_readme(kube)?;
+    create_namespace(kube, NAMESPACE)?;
+    // Nobody has to run for this: paused clusters have no pods.
+    for name in CLUSTERS {
+        let manifest = plain(name, 1, "  paused: true\n");
+        let args = ["create", "--namespace", NAMESPACE, "--filename=-"];
+        let output = kube.try_kubectl(&args, &manifest)?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let config = in_namespace(kube, NAMESPACE)?;
+    let root = shell::root();
+    let node = kube.kubectl(&[
+        "get",
+        "nodes",
+        "--output=jsonpath={.items[0].metadata.name}",
+    ])?;
+    let mut tried = 0;
+    for page in PAGES {
+        let text = shell::read(&shell::root().join(page))?;
+        for command in commands_of(&text) {
+            let Some(command) = to_try(&command, &node) else {
+                continue;
+            };
+            run(typed(kube, &config, &root, &command))
+                .with_context(|| format!("{page}: `{command}`"))?;
+            tried += 1;
+        }
+    }
+    ensure!(tried >= 20, "only {tried} commands were found");
+    println!("  {tried} commands of {} pages are accepted", PAGES.len());
+    let args = ["delete", "namespace", NAMESPACE, "--wait=false"];
+    kube.kubectl(&args).map(drop)
+}
+
+/// Lines of blocks and code within sentences that are commands of kubectl.
+fn commands_of(text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut block = false;
+    for line in text.lines() {
+        if line.trim_start().starts_with("```") {
+            block = !block;
+        } else if block {
+            found.push(line.trim().to_owned());
+        } else {
+            found.extend(line.split('`').skip(1).step_by(2).map(str::to_owned));
+        }
+    }
+    // `kubectl describe` alone names the command and is none.
+    found.retain(|code| code.starts_with("kubectl ") && code.split(' ').count() > 2);
+    found
+}
+
+/// A command as it can be tried: without what makes it wait, and without a change.
+fn to_try(command: &str, node: &str) -> Option<String> {
+    let command = command.split("  #").next().unwrap_or(command).trim();
+    let command = command.trim_end_matches('&').trim_end();
+    let command = command.trim_end_matches(" -w").replace("NODE", node);
+    if ELSEWHERE.iter().any(|words| command.contains(words)) {
+        return None;
+    }
+    let has = |verbs: &[&str]| {
+        verbs
+            .iter()
+            .any(|verb| command.split(' ').any(|word| word == *verb))
+    };
+    match (has(CHANGES), has(LOOKS)) {
+        // Here the chart has made the same objects before.
+        (true, _) if command.contains("--server-side") => {
+            Some(format!("{command} --force-conflicts --dry-run=server"))
+        }
+        (true, _) => Some(format!("{command} --dry-run=server")),
+        (false, true) if !command.ends_with("pod") && !command.contains("NAME") => Some(command),
+        (false, _) => None,
+    }
+}
+
+/// Credentials whose commands are about a namespace.
+fn in_namespace(kube: &Kube, namespace: &str) -> Result<PathBuf> {
+    let config = kube
+        .run()
+        .join("tmp")
+        .join(format!("{namespace}.kubeconfig"));
+    std::fs::copy(kube.run().kubeconfig(), &config)?;
+    let line = format!("kubectl config set-context --current --namespace={namespace}");
+    run(typed(kube, &config, &shell::root(), &line))?;
+    Ok(config)
+}
+
+/// A line as a person's shell runs it.
+fn typed(kube: &Kube, config: &Path, folder: &Path, line: &str) -> Command {
+    let mut command = kube.command("sh");
+    command.args(["-c", line]).env("KUBECONFIG", config);
+    command.current_dir(folder);
+    command
+}
+
+/// Runs it to its end and returns what it wrote on standard error.
+fn run(mut command: Command) -> Result<String> {
+    let output = command.output().context("cannot start a shell")?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}", said.trim());
+    Ok(said.into_owned())
+}
+
+/// Does what the README says, one command after the other. None may warn of anything.
+fn follow_readme(kube: &Kube) -> Result<()> {
+    create_namespace(kube, NEWCOMER)?;
+    let config = in_namespace(kube, NEWCOMER)?;
+    // Files that the commands write do not belong into the tree.
+    let folder = kube.run().join("tmp").join(NEWCOMER);
+    std::fs::create_dir_all(&folder)?;
+    if !folder.join("deploy").exists() {
+        symlink(shell::root().join("deploy"), folder.join("deploy"))?;
+    }
+    let start = now();
+    let mut forwarded = Vec::new();
+    let steps = steps_of(&shell::read(&shell::root().join("README.md"))?);
+    ensure!(steps.len() >= 6, "the README has only {steps:?}");
+    let done = steps.iter().try_for_each(|step| {
+        let here = |line: &str| typed(kube, &config, &folder, line);
+        if let Some(line) = step.strip_suffix(" &") {
+            let mut command = here(&format!("exec {line}"));
+            forwarded.push(command.stdout(Stdio::null()).spawn()?);
+            return Ok(());
+        }
+        if !forwarded.is_empty() {
+            return wait_until("it succeeds", FORWARDED_MAX, || run(here(step)).is_ok());
+        }
+        let said = run(here(step))?;
+        ensure!(!said.contains("Warning"), "it warns: {said}");
+        Ok(())
+    });
+    for mut child in forwarded {
+        child.kill()?;
+        child.wait()?;
+    }
+    done.context("the README's commands for Kubernetes")?;
+    let (count, seconds) = (steps.len(), seconds_since(start));
+    println!("  {count} commands of the README lead to a write in {seconds:.1} s");
+    let args = ["delete", "namespace", NEWCOMER, "--wait=false"];
+    kube.kubectl(&args).map(drop)
+}
+
+/// The commands of the part that is followed; a loop is one of them.
+fn steps_of(readme: &str) -> Vec<String> {
+    let part = readme.split(FOLLOWED).nth(1).unwrap_or_default();
+    let part = part.split("\n## ").next().unwrap_or_default();
+    let blocks = part.split("```").skip(1).step_by(2);
+    let mut steps: Vec<String> = Vec::new();
+    for line in blocks.flat_map(str::lines).filter(|line| !line.is_empty()) {
+        match steps.last_mut() {
+            Some(step) if step.starts_with("for ") && !step.ends_with("done") => {
+                step.push('\n');
+                step.push_str(line);
+            }
+            _ => steps.push(line.to_owned()),
+        }
+    }
+    steps.retain(|step| !DONE.iter().any(|tool| step.starts_with(tool)));
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_readme_is_followed_command_by_command() {
+        let readme = "## One\n```\na\n```\n## On Kubernetes\n```\nhelm install\nkubectl b\n```\n\
+                      ```\nfor c in d; do\n  e $c\ndone\nf &\n```\n## Two\n```\ng\n```\n";
+        assert_eq!(
+            steps_of(readme),
+            ["kubectl b", "for c in d; do\n  e $c\ndone", "f &"]
+        );
+        let ours = steps_of(&shell::read(&shell::root().join("README.md")).unwrap());
+        assert!(
+            ours.iter().any(|step| step.starts_with("kubectl wait")),
+            "{ours:?}"
+        );
+    }
+
+    #[test]
+    fn commands_are_found_in_blocks_and_sentences_and_only_tried() {
+        let page = "Say `kubectl get kvc demo -o wide` or `kubectl describe`.\n\
+                    ```\nkubectl get kvc -w\nkubectl scale kvc demo --replicas=5   # more\n\
+                    kubectl port-forward svc/a 2379 &\nhelm list\n```\n";
+        let found = commands_of(page);
+        let tried: Vec<String> = found.iter().filter_map(|line| to_try(line, "n")).collect();
+        assert_eq!(
+            tried,
+            [
+                "kubectl get kvc demo -o wide",
+                "kubectl get kvc",
+                "kubectl scale kvc demo --replicas=5 --dry-run=server",
+            ]
+        );
+        let drain = to_try("kubectl drain NODE --ignore-daemonsets", "n1").unwrap();
+        assert_eq!(
+            drain,
+            "kubectl drain n1 --ignore-daemonsets --dry-run=server"
+        );
+    }
+}

@@ -1,0 +1,120 @@
+//! What people do to a cluster by hand, what Kubernetes refuses, what an operator may not see: none
+//! of it may cost a member that is well, a write, or the truth about the cluster.
+
+use super::Kube;
+use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
+use super::follow::text;
+use super::life::delete_with_claim;
+use super::load::{Allowed, UnderLoad};
+use crate::wait_until;
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The label by which the cluster's parts are found.
+const LABEL: &str = "app.kubernetes.io/instance";
+/// Nothing of this kind may be made any more.
+const QUOTA: &str = "apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: none}\nspec:\n  hard: \
+                     {count/networkpolicies.networking.k8s.io: \"0\"}\n";
+/// The role of the operator that the chart installs.
+const ROLE: &str = "quorate-operator";
+
+/// Labels are taken off, an object is refused while a member is lost, all claims are deleted.
+pub fn by_hand(kube: &Kube) -> Result<()> {
+    let load = UnderLoad::create(kube, "mishaps", &plain("mishaps", 3, ""), 3)?;
+    load.step("take labels off", 3, Allowed::ONE_DOWN, unlabel)?;
+    load.step("refuse an object", 3, Allowed::ONE_DOWN, refuse)?;
+    load.step("delete all claims", 3, Allowed::ONE_DOWN, delete_claims)?;
+    load.clear()
+}
+
+/// By ordinal: the member and its claim.
+fn members(object: &Value) -> BTreeMap<String, (String, String)> {
+    let rows = object["status"]["members"].as_array();
+    let row = |row: &Value| {
+        let member = (text(&row["memberId"]), text(&row["claim"]["uid"]));
+        (row["ordinal"].to_string(), member)
+    };
+    rows.into_iter().flatten().map(row).collect()
+}
+
+/// From all claims and from a pod: the labels come back, and the members are the same.
+fn unlabel(cluster: &Cluster) -> Result<()> {
+    let before = members(&cluster.object());
+    let off = format!("{LABEL}-");
+    cluster.kubectl(&["label", "pvc", "--all", &off])?;
+    cluster.kubectl(&["label", "pod", &cluster.pod(1), &off])?;
+    let selector = format!("--selector={LABEL}={}", cluster.name());
+    wait_until("the labels are back", CONVERGED_MAX, || {
+        let found = cluster.kubectl(&["get", "pods,pvc", &selector, "--output=name"]);
+        found.is_ok_and(|names| names.lines().count() == 6)
+    })
+    .map_err(|error| error.context(cluster.evidence()))?;
+    cluster.wait_converged(3)?;
+    let after = members(&cluster.object());
+    ensure!(
+        after == before,
+        "members were expelled: {before:?}, {after:?}"
+    );
+    Ok(())
+}
+
+/// A NetworkPolicy cannot be made again: that is said, and a lost member is replaced all the same.
+fn refuse(cluster: &Cluster) -> Result<()> {
+    cluster.apply(QUOTA)?;
+    cluster.kubectl(&["delete", "networkpolicy", "--all"])?;
+    cluster.wait("it says that a step fails", CONVERGED_MAX, |object| {
+        condition(object, "Ready")["reason"] == "StepFailed"
+    })?;
+    delete_with_claim(cluster, 1)?;
+    cluster
+        .kubectl(&["delete", "resourcequota", "none"])
+        .map(drop)
+}
+
+/// They go with their pods only, and before that their members have moved to others.
+fn delete_claims(cluster: &Cluster) -> Result<()> {
+    let before = members(&cluster.object());
+    cluster.kubectl(&["delete", "pvc", "--all", "--wait=false"])?;
+    cluster.wait("every member has another claim", CONVERGED_MAX, |object| {
+        let now = members(object);
+        let is_new = |(ordinal, (_, claim)): (&String, &(String, String))| {
+            let old = before.get(ordinal).map(|(_, claim)| claim);
+            !claim.is_empty() && old != Some(claim)
+        };
+        object["status"]["replicas"] == 3 && now.len() == 3 && now.iter().all(is_new)
+    })
+}
+
+/// An operator that may not read Secrets cannot ask encrypted members: it says so, and does not
+/// speak of a lost quorum.
+pub fn blind(kube: &Kube) -> Result<()> {
+    let manifest = plain("unseen", 3, "").replace("Disabled", "OperatorManaged");
+    let cluster = Cluster::create(kube, "blind", &manifest)?;
+    cluster.wait_converged(3)?;
+    let rules = kube.json(&["get", "clusterrole", ROLE])?["rules"].clone();
+    let reads_secrets = |rule: &&Value| {
+        let resources = rule["resources"].as_array();
+        resources.is_some_and(|all| all.contains(&json!("secrets")))
+    };
+    let all = rules.as_array().into_iter().flatten();
+    let less: Vec<&Value> = all.filter(|rule| !reads_secrets(rule)).collect();
+    ensure!(json!(less) != rules, "{ROLE} reads no Secrets anyway");
+    let set = |rules: &Value| {
+        let patch = json!([{"op": "replace", "path": "/rules", "value": rules}]);
+        let patch = format!("--patch={patch}");
+        kube.kubectl(&["patch", "clusterrole", ROLE, "--type=json", &patch])
+    };
+    set(&json!(less))?;
+    let seen = cluster.wait("it says that it sees nothing", CONVERGED_MAX, |object| {
+        let status = &object["status"];
+        status["phase"] == "Unknown"
+            && status["ready"] == "3/3"
+            && has(object, "Ready", "Unknown")
+            && has(object, "QuorumHealthy", "Unknown")
+    });
+    set(&rules)?;
+    seen?;
+    cluster.wait_converged(3)?;
+    cluster.clear()
+}

@@ -1,0 +1,186 @@
+//! `kubectl quorate` on a cluster with TLS, Secrets for hosted control planes, and the hook of
+//! Velero.
+
+use super::Kube;
+use super::cluster::{CONVERGED_MAX, Cluster};
+use crate::{image, wait_until};
+use anyhow::{Context, Result, ensure};
+use quorate_support::shell;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+
+/// Added to the example for Velero.
+const MORE: &str = "  env: [{name: PASSWORD, value: hunter2}]
+  clientSecrets: [{name: hosted, format: HyperShift}, {name: edge, format: ClusterAPI}]
+";
+
+/// The plugin on the PATH of the test cluster's kubectl.
+pub struct Plugin<'a> {
+    kube: &'a Kube,
+    namespace: &'a str,
+}
+
+impl<'a> Plugin<'a> {
+    pub fn new(cluster: &'a Cluster) -> Result<Self> {
+        let kube = cluster.kube();
+        let link = kube.run().join("tmp").join("kubectl-quorate");
+        if !link.exists() {
+            std::os::unix::fs::symlink(image::program_of_the_tests()?.0, link)?;
+        }
+        Ok(Self {
+            kube,
+            namespace: cluster.namespace(),
+        })
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = self.kube.command("sh");
+        let script = format!(
+            "PATH=$PWD:$PATH exec kubectl quorate {line} -n {} 2>&1",
+            self.namespace
+        );
+        command
+            .args(["-c", &script])
+            .current_dir(self.kube.run().join("tmp"));
+        command
+    }
+
+    /// Returns all that it has said.
+    pub fn says(&self, line: &str, succeeds: bool, part: &str) -> Result<String> {
+        let output = self.command(line).stdin(Stdio::null()).output()?;
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let words = Vec::from_iter(said.split_whitespace()).join(" ");
+        ensure!(
+            output.status.success() == succeeds && words.contains(part),
+            "`kubectl quorate {line}`, {}, does not say {part:?}:\n{said}",
+            output.status
+        );
+        Ok(said)
+    }
+}
+
+pub fn verbs(kube: &Kube) -> Result<()> {
+    let manifest = shell::read(&shell::root().join("deploy/velero/kvcluster.yaml"))? + MORE;
+    let cluster = Cluster::create(kube, "plugin", &manifest)?;
+    cluster.wait_converged(3)?;
+    let plugin = Plugin::new(&cluster)?;
+    print!("{}", plugin.says("status", true, "demo: healthy")?);
+    plugin.says("put app/secret hunter2", true, "OK")?;
+    plugin.says("ls", true, "1 app/")?;
+    plugin.says("logs --tail 1", true, "[pod/demo-2/")?;
+    plugin.says("logs demo-1", true, "ready to serve client requests")?;
+    plugin.says("recover-quorum", false, "has a quorum")?;
+    plugin.says("report --file report.json", true, "report.json")?;
+    let report = std::fs::read_to_string(kube.run().join("tmp").join("report.json"))?;
+    let is_whole =
+        report.matches("etcd_server_has_leader 1").count() == 3 && report.contains("AllReady");
+    ensure!(
+        is_whole && !report.contains("hunter2") && !report.contains("PRIVATE KEY"),
+        "{report}"
+    );
+    console(&plugin)?;
+    velero_hook(&cluster)?;
+
+    let next = (0..3)
+        .map(|slot| cluster.pod(slot))
+        .find(|pod| cluster.leader().is_ok_and(|it| it != *pod));
+    let next = next.context("no follower")?;
+    plugin.says(
+        &format!("transfer-leader {next}"),
+        true,
+        "is made the leader",
+    )?;
+    cluster.wait("it leads", CONVERGED_MAX, |object| {
+        object["status"]["leader"]["pod"] == *next
+    })?;
+    let member = |object: &serde_json::Value| object["status"]["members"][1]["memberId"].clone();
+    let old = member(&cluster.object());
+    plugin.says("replace demo-1", false, "Add --yes")?;
+    plugin.says("replace demo-1 --yes", true, "is replaced")?;
+    cluster.wait("it is another", CONVERGED_MAX, |it| {
+        member(it) != old && member(it).is_string()
+    })?;
+    cluster.wait_converged(3)?;
+    let pods = cluster.pods();
+    plugin.says("restart", true, "one by one")?;
+    cluster.wait_replaced(&pods)?;
+    cluster.wait_converged(3)?;
+    plugin.says("get app/secret", true, "hunter2")?;
+    client_secrets(&cluster, &plugin)?;
+    cluster.clear()
+}
+
+/// Twice: every night but the first finds a file.
+fn velero_hook(cluster: &Cluster) -> Result<()> {
+    let schedule = shell::read(&shell::root().join("deploy/velero/schedule.yaml"))?;
+    let schedule: serde_json::Value = serde_saphyr::from_str(&schedule)?;
+    let hook = &schedule["spec"]["template"]["hooks"]["resources"][0]["pre"][0]["exec"];
+    let words = hook["command"].as_array().context("no hook")?;
+    let words = Vec::from_iter(words[1..].iter().filter_map(|word| word.as_str()));
+    (0..2).try_for_each(|_| cluster.quorate("demo-0", &words).map(drop))
+}
+
+fn client_secrets(cluster: &Cluster, plugin: &Plugin<'_>) -> Result<()> {
+    let data = |name: &str| {
+        Ok::<_, anyhow::Error>(cluster.json(&["get", "secret", name])?["data"].clone())
+    };
+    let original = data("demo-client-credentials")?;
+    ensure!(
+        data("hosted")?["etcd-client.key"] == original["tls.key"]
+            && data("edge-etcd")?["tls.crt"] == original["ca.crt"],
+        "the copies differ"
+    );
+    cluster.patch(r#"{"spec":{"clientSecrets":[{"name":"virtual","format":"VCluster"}]}}"#)?;
+    wait_until("the copies follow the spec", CONVERGED_MAX, || {
+        data("hosted").is_err()
+            && data("edge-apiserver-etcd-client").is_err()
+            && data("virtual").is_ok()
+    })?;
+    ensure!(
+        data("demo-client-credentials")? == original,
+        "the original has changed"
+    );
+    plugin
+        .says("get app/secret --secret virtual", true, "hunter2")
+        .map(drop)
+}
+
+/// The page is served to whoever has the ticket, and to no other origin.
+fn console(plugin: &Plugin<'_>) -> Result<()> {
+    let mut serving = plugin.command("console").stdout(Stdio::piped()).spawn()?;
+    let said = BufReader::new(serving.stdout.take().context("no output")?);
+    let asked = (|| {
+        let link = said.lines().nth(1).context("it has ended")??;
+        let (address, ticket) = link
+            .trim_start_matches("http://")
+            .split_once("/console/?ticket=")
+            .context(link.clone())?;
+        let (address, port) = (
+            address.to_owned(),
+            address.rsplit(':').next().unwrap_or_default(),
+        );
+        let cookie = format!("Cookie: quorate-{port}={ticket}");
+        let cases = [
+            (format!("Origin: http://{address}"), "403 Forbidden"),
+            (
+                format!("{cookie}\r\nOrigin: http://127.0.0.1:1"),
+                "403 Forbidden",
+            ),
+            (format!("{cookie}\r\nOrigin: http://{address}"), "AllReady"),
+        ];
+        let asking = plugin.kube.in_network(move || {
+            cases.iter().try_for_each(|(headers, part)| {
+                let mut stream = TcpStream::connect(&address)?;
+                write!(stream, "POST /console/v3/inspect/overview HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n\r\n")?;
+                let answer = std::io::read_to_string(stream)?;
+                ensure!(answer.contains(part), "{headers}: {answer}");
+                Ok(())
+            })
+        });
+        asking?.join().ok().context("the caller panicked")?
+    })();
+    shell::output("sh", &["-c", &format!("kill {}", serving.id())])?;
+    serving.wait()?;
+    asked
+}

@@ -1,0 +1,94 @@
+//! Processes of containers, found from outside by the control group that the kubelet gave them, and
+//! killed as a crash or the kernel would.
+
+use super::Kube;
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Kills the program of a pod's container with SIGKILL, and returns its process ID.
+pub fn kill_container(kube: &Kube, pod_uid: &str) -> Result<u32> {
+    let pid = find(kube, |group, command| {
+        let uid = pod_uid.replace('-', "_");
+        (group.contains(pod_uid) || group.contains(&uid)) && command.starts_with(PROGRAM)
+    })?;
+    kill(pid)
+}
+
+/// Kills every operator of the run with SIGKILL, and returns how many there were.
+pub fn kill_operators(kube: &Kube) -> Result<usize> {
+    let found = all(kube, |_, command| command.contains(OPERATOR))?;
+    // One that has ended meanwhile is as dead as one that was killed.
+    Ok(found.into_iter().filter(|pid| kill(*pid).is_ok()).count())
+}
+
+/// Kills a member of the store behind the API server with SIGKILL, if it runs.
+pub fn kill_store(kube: &Kube, name: &str) -> Result<usize> {
+    let data = format!("--data-dir={}\0", kube.run().join(name).display());
+    let found = all(kube, |_, command| command.contains(&data))?;
+    Ok(found.into_iter().filter(|pid| kill(*pid).is_ok()).count())
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    pub cpu_seconds: f64,
+    pub resident_bytes: u64,
+}
+
+/// What the only operator has used.
+pub fn operator_usage(kube: &Kube) -> Result<Usage> {
+    let pid = find(kube, |_, command| command.contains(OPERATOR))?;
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    // Fields are counted after the command name, which may itself contain spaces.
+    let fields: Vec<&str> = stat
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace()
+        .collect();
+    let number = |at: usize| -> Result<u64> {
+        let field = fields.get(at).context("a field of /proc/PID/stat")?;
+        Ok(field.parse()?)
+    };
+    let ticks = rustix::param::clock_ticks_per_second() as f64;
+    Ok(Usage {
+        cpu_seconds: (number(11)? + number(12)?) as f64 / ticks,
+        resident_bytes: number(21)? * rustix::param::page_size() as u64,
+    })
+}
+
+/// How the operator's command line begins, behind the program.
+const OPERATOR: &str = "quorate\0operator\0run";
+/// Where the image has the program.
+const PROGRAM: &str = crate::image::PROGRAM;
+
+fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
+    let found = all(kube, is_it)?;
+    ensure!(found.len() <= 1, "several processes fit: {found:?}");
+    found.first().copied().context("no such process")
+}
+
+/// Processes of the run and of its containers that fit, by control group and command line.
+fn all(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<Vec<u32>> {
+    let (ours, folder) = (kube.run().cgroup(), kube.run().shown() + "/");
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir("/proc").context("cannot list processes")? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let Ok(pid) = name.parse() else { continue };
+        // Processes that end meanwhile have no files any more.
+        let read = |file: &str| std::fs::read(path.join(file)).unwrap_or_default();
+        let group = String::from_utf8_lossy(&read("cgroup")).into_owned();
+        let command = String::from_utf8_lossy(&read("cmdline")).into_owned();
+        if (group.contains(&ours) || command.starts_with(&folder)) && is_it(&group, &command) {
+            found.push(pid);
+        }
+    }
+    Ok(found)
+}
+
+fn kill(pid: u32) -> Result<u32> {
+    let raw = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    let process = raw.context("a process ID")?;
+    kill_process(process, Signal::KILL).with_context(|| format!("cannot kill {pid}"))?;
+    Ok(pid)
+}

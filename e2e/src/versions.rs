@@ -1,0 +1,130 @@
+//! What the test cluster is built from: versions and main packages, one row per program.
+//!
+//! Raising a version is a change of this file alone; the next `cargo xtask kube build` follows.
+
+/// The Kubernetes release of control plane, kubelet, kube-proxy and kubectl.
+pub const KUBERNETES: &str = "1.34.3";
+pub const HELM: &str = "4.2.0";
+/// The DNS server of the cluster.
+pub const COREDNS: &str = "1.12.4";
+/// Our own placeholder container; raise it when its text changes.
+pub const PAUSE: &str = "1";
+
+#[derive(Clone, Copy, Debug)]
+pub struct Program {
+    /// File name in the cache.
+    pub name: &'static str,
+    /// Its release, without `v`.
+    pub version: &'static str,
+    pub source: Source,
+    /// The package of conda-forge that has it ready.
+    pub packaged_in: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Source {
+    /// A command of `k8s.io/kubernetes`, by the Go expression that makes it. The module replaces
+    /// its own parts by local folders, so that it cannot be installed by name.
+    Kubernetes {
+        /// Import path of the package that has the constructor.
+        package: &'static str,
+        /// The constructor call, with the package called `app`.
+        constructor: &'static str,
+    },
+    /// A main package of a module, both by name.
+    Published {
+        module: &'static str,
+        /// Import path of the main package.
+        package: &'static str,
+    },
+    /// Go text of our own; of one module or, without a name, of the standard library alone.
+    Ours {
+        module: &'static str,
+        /// The text of `main.go`.
+        text: &'static str,
+    },
+}
+
+const fn kubernetes(
+    name: &'static str,
+    packaged_in: &'static str,
+    package: &'static str,
+    constructor: &'static str,
+) -> Program {
+    Program {
+        name,
+        version: KUBERNETES,
+        source: Source::Kubernetes {
+            package,
+            constructor,
+        },
+        packaged_in: Some(packaged_in),
+    }
+}
+
+/// Every program but etcd, which `tools` builds; in the order in which they are wanted first.
+pub const PROGRAMS: &[Program] = &[
+    kubernetes(
+        "kube-apiserver",
+        "kubernetes-server",
+        "k8s.io/kubernetes/cmd/kube-apiserver/app",
+        "app.NewAPIServerCommand()",
+    ),
+    kubernetes(
+        "kube-controller-manager",
+        "kubernetes-server",
+        "k8s.io/kubernetes/cmd/kube-controller-manager/app",
+        "app.NewControllerManagerCommand()",
+    ),
+    kubernetes(
+        "kube-scheduler",
+        "kubernetes-server",
+        "k8s.io/kubernetes/cmd/kube-scheduler/app",
+        "app.NewSchedulerCommand()",
+    ),
+    kubernetes(
+        "kubelet",
+        "kubernetes-node",
+        "k8s.io/kubernetes/cmd/kubelet/app",
+        "app.NewKubeletCommand(context.Background())",
+    ),
+    kubernetes(
+        "kube-proxy",
+        "kubernetes-node",
+        "k8s.io/kubernetes/cmd/kube-proxy/app",
+        "app.NewProxyCommand()",
+    ),
+    kubernetes(
+        "kubectl",
+        "kubernetes-client",
+        "k8s.io/kubectl/pkg/cmd",
+        "app.NewDefaultKubectlCommand()",
+    ),
+    Program {
+        name: "coredns",
+        version: COREDNS,
+        source: Source::Ours {
+            module: "github.com/coredns/coredns",
+            text: include_str!("assets/coredns.go"),
+        },
+        packaged_in: None,
+    },
+    Program {
+        name: "helm",
+        version: HELM,
+        source: Source::Published {
+            module: "helm.sh/helm/v4",
+            package: "helm.sh/helm/v4/cmd/helm",
+        },
+        packaged_in: Some("kubernetes-helm"),
+    },
+    Program {
+        name: "pause",
+        version: PAUSE,
+        source: Source::Ours {
+            module: "",
+            text: include_str!("assets/pause.go"),
+        },
+        packaged_in: None,
+    },
+];

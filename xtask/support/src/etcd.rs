@@ -1,0 +1,138 @@
+//! Real etcd, etcdctl and etcd's load tool, built from their Go modules: the oracle of `cargo xtask
+//! compat`, the opponent of `cargo xtask bench`, and the store behind the Kubernetes test cluster.
+//!
+//! The first build takes some minutes, later calls nothing.
+
+use crate::{go, shell};
+use anyhow::Result;
+use std::path::{Path, PathBuf};
+
+/// The etcd release that we compare with.
+pub const VERSION: &str = "3.7.3";
+/// The newest release of etcd's load tool that is published as a module.
+const BENCHMARK_VERSION: &str = "3.7.1";
+
+/// What etcd's `go.mod` asks for: the language of the wrappers, in the form of a release.
+const GO_NEEDED: &str = "1.26.0";
+
+/// The server that Quorate is compared with, and the client that asks both.
+pub struct Oracle {
+    /// The server.
+    pub etcd: PathBuf,
+    /// The command-line client.
+    pub etcdctl: PathBuf,
+}
+
+/// The same, and what puts load on them.
+pub struct Tools {
+    /// The server.
+    pub etcd: PathBuf,
+    /// The command-line client.
+    pub etcdctl: PathBuf,
+    /// The load tool.
+    pub benchmark: PathBuf,
+    /// Ours, for watches and leases.
+    pub load: PathBuf,
+}
+
+struct Program {
+    name: &'static str,
+    require: String,
+    main: &'static str,
+}
+
+fn programs() -> [Program; 4] {
+    [
+        Program {
+            name: "etcd",
+            require: format!("go.etcd.io/etcd/server/v3 v{VERSION}"),
+            main: "package main\n\nimport (\n\t\"os\"\n\n\t\"go.etcd.io/etcd/server/v3/etcdmain\"\n)\n\n\
+                   func main() { etcdmain.Main(os.Args) }\n",
+        },
+        Program {
+            name: "etcdctl",
+            require: format!("go.etcd.io/etcd/etcdctl/v3 v{VERSION}"),
+            main: "package main\n\nimport \"go.etcd.io/etcd/etcdctl/v3/ctlv3\"\n\n\
+                   func main() { ctlv3.MustStart() }\n",
+        },
+        Program {
+            name: "etcd-benchmark",
+            require: format!("go.etcd.io/etcd/v3 v{BENCHMARK_VERSION}"),
+            main: "package main\n\nimport (\n\t\"os\"\n\n\t\"go.etcd.io/etcd/v3/tools/benchmark/cmd\"\n)\n\n\
+                   func main() {\n\tif cmd.RootCmd.Execute() != nil {\n\t\tos.Exit(1)\n\t}\n}\n",
+        },
+        Program {
+            name: "etcd-load",
+            require: format!("go.etcd.io/etcd/etcdctl/v3 v{VERSION}"),
+            main: include_str!("load.go"),
+        },
+    ]
+}
+
+/// Builds etcd and etcdctl if they are missing and returns where they are.
+pub fn oracle() -> Result<Oracle> {
+    let [etcd, etcdctl, ..] = programs();
+    let cache = go::cache()?;
+    Ok(Oracle {
+        etcd: build(&cache, &etcd)?,
+        etcdctl: build(&cache, &etcdctl)?,
+    })
+}
+
+/// The same with the load tools.
+pub fn tools() -> Result<Tools> {
+    let [_, _, benchmark, load] = programs();
+    let Oracle { etcd, etcdctl } = oracle()?;
+    Ok(Tools {
+        etcd,
+        etcdctl,
+        benchmark: build(&go::cache()?, &benchmark)?,
+        load: build(&go::cache()?, &load)?,
+    })
+}
+
+/// The path of a program, which is built unless it is there.
+fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
+    // The version is part of the folder, so that a new one is built and an old one is not used.
+    let version = program.require.rsplit(' ').next().unwrap_or_default();
+    let source = cache
+        .join("src")
+        .join(format!("{}-{version}", program.name));
+    let target = cache.join("bin").join(program.name);
+    let stamp = source.join("built");
+    if target.exists() && shell::read(&stamp).is_ok_and(|built| built == program.main) {
+        return Ok(target);
+    }
+    std::fs::create_dir_all(&source)?;
+    std::fs::create_dir_all(cache.join("bin"))?;
+    let what = format!(
+        "building {} {version} from its Go module, once",
+        program.name
+    );
+    println!("{what}");
+    std::fs::write(source.join("main.go"), program.main)?;
+    let module = format!(
+        "module wrapper\n\ngo {GO_NEEDED}\n\nrequire {}\n",
+        program.require
+    );
+    std::fs::write(source.join("go.mod"), module)?;
+    shell::with_progress(&what, || go::run(&source, &["mod", "tidy"]))?;
+    // Under a name of its own first: another run may be starting the one that is there.
+    let fresh = cache
+        .join("bin")
+        .join(format!("{}.{}", program.name, std::process::id()));
+    let output = fresh.to_string_lossy();
+    let args = [
+        "build",
+        "-trimpath",
+        "-ldflags",
+        "-s -w",
+        "-o",
+        &output,
+        ".",
+    ];
+    shell::with_progress(&what, || go::run(&source, &args))?;
+    std::fs::rename(&fresh, &target)?;
+    std::fs::write(stamp, program.main)?;
+    Ok(target)
+}
