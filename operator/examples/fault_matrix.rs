@@ -16,7 +16,7 @@ What can go wrong between an operator and its clusters, by the numbers of the ha
 This file is generated from `operator/src/tests/matrix/rows.rs`: run `cargo xtask fix`.
 
 - **Guard** is what keeps the hazard from doing harm; **missed by** is what happens when that guard is taken out. A name there is a
-  planted bug (`operator/faults.diff`): `cargo xtask faults` builds a copy of the operator with all of them, lets one live at a
+  planted bug (`operator/injected-bugs.txt`): `cargo xtask faults` builds a copy of the operator with all of them, lets one live at a
   time, and demands that the test beside it fails. Where none stands, the guard is in the node or in the shape of the code.
 - **Seed** is the first history that finds the bug as well, `plan` of the planner's model and `pass` on Kubernetes. To see one:
   `QUORATE_PLAN_SEED=7 cargo test -p quorate-operator cluster_converges`, or

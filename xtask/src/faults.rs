@@ -1,7 +1,7 @@
 //! `cargo xtask faults`: takes every guard of the operator out in turn, and demands that the tests
 //! which the fault matrix names for it fail.
 //!
-//! The bugs are the changes of `operator/faults.diff`, made in a copy of the workspace
+//! The bugs are the changes of `operator/injected-bugs.txt`, made in a copy of the workspace
 //! (`planted.rs`). Must not know: what a bug does.
 
 use crate::{checks, planted};
@@ -135,7 +135,7 @@ impl Build {
         command.stderr(Stdio::inherit());
         let output = command.output().context("starting cargo")?;
         if !output.status.success() {
-            bail!("the operator does not build with the changes of operator/faults.diff");
+            bail!("the operator does not build with the changes of operator/injected-bugs.txt");
         }
         let messages = String::from_utf8_lossy(&output.stdout).into_owned();
         let names = messages

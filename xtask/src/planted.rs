@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::time::SystemTime;
 
 /// Where the changes are: bugs of the operator, and of Raft and the log.
-const CHANGES: [&str; 2] = ["operator/faults.diff", "sim/faults.diff"];
+const CHANGES: [&str; 2] = ["operator/injected-bugs.txt", "sim/injected-bugs.txt"];
 
 /// Lines of one file, and what takes their place.
 #[derive(PartialEq, Eq, Debug)]
@@ -138,7 +138,7 @@ pub fn workspace() -> Result<PathBuf> {
     Ok(to)
 }
 
-/// Lets each bug live for which `docs/simulation.md` names a scenario, and demands that this fails,
+/// Lets each bug live for which `sim/injected-bugs.txt` names a test, and demands that this fails,
 /// and passes without it.
 pub fn prove_scenarios() -> Result<()> {
     let (copy, target) = (workspace()?, shell::target().join("planted"));
@@ -158,13 +158,11 @@ pub fn prove_scenarios() -> Result<()> {
         Ok(String::from_utf8_lossy(&output.context("starting cargo")?.stdout).into_owned())
     };
     let mut missed = Vec::new();
-    for line in shell::read(&copy.join("docs/simulation.md"))?.lines() {
-        let cells: Vec<&str> = line
-            .split('|')
-            .map(|cell| cell.trim_matches([' ', '`']))
-            .collect();
-        if let ["", row, _, _, test, ""] = cells[..]
-            && row.parse::<u32>().is_ok()
+    for line in shell::read(&copy.join(CHANGES[1]))?.lines() {
+        let named = line
+            .strip_prefix("# ")
+            .and_then(|line| line.strip_suffix('.'));
+        if let Some((row, test)) = named.and_then(|line| line.split_once(" is found by the test "))
         {
             let passes = result_of(test, "0")?.contains("ok. 1 passed");
             if passes && result_of(test, row)?.contains("FAILED. 0 passed; 1 failed") {

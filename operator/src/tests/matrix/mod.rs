@@ -26,12 +26,12 @@ fn every_hazard_has_a_row_with_a_test() {
 
 #[test]
 fn every_planted_bug_has_a_test_that_finds_it() {
-    let changes = include_str!("../../../faults.diff");
+    let changes = include_str!("../../../injected-bugs.txt");
     let planted = changes.split("planted(\"").skip(1);
     let planted: BTreeSet<&str> = planted.filter_map(|rest| rest.split('"').next()).collect();
     let proofs = || ROWS.iter().flat_map(|row| row.proofs);
     let found: BTreeSet<&str> = proofs().filter_map(|proof| proof.bug).collect();
-    assert_eq!(planted, found, "faults.diff, and the rows");
+    assert_eq!(planted, found, "injected-bugs.txt, and the rows");
     for proof in proofs() {
         let ours = match proof.test {
             Test::Script(_) => true,
