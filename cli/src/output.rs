@@ -2,7 +2,6 @@
 //!
 //! Must not know: where the values come from.
 
-use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 
 use base64::Engine as _;

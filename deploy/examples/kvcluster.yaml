@@ -1,4 +1,4 @@
-# Three members on this machine:  cargo run --profile quick -- up deploy/examples/kvcluster.yaml
+# Three members on this machine:  cargo run -- up deploy/examples/kvcluster.yaml
 # Change replicas and save to scale. For Kubernetes there is kubernetes.yaml.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster

@@ -6,7 +6,7 @@
 
 use crate::versions::{self, PROGRAMS, Program, Source};
 use anyhow::{Context, Result};
-use quorate_support::{etcd, go, shell};
+use quorate_support::{conda, etcd, go, shell};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -33,7 +33,7 @@ pub fn build() -> Result<PathBuf> {
         // Under a name of its own first: a run may be starting the one that is there.
         let fresh = bin.join(name).with_extension("fresh");
         std::fs::create_dir_all(source_folder(&cache, program))?;
-        if !take_packaged(&cache, program, &fresh)? {
+        if !take_packaged(program, &fresh)? {
             shell::with_progress(&what, || build_one(&cache, program, &fresh))
                 .with_context(|| format!("cannot build {name} {version}"))?;
         }
@@ -55,26 +55,15 @@ fn source_folder(cache: &Path, program: &Program) -> PathBuf {
 }
 
 /// Copies the program out of its package, and returns whether there was one to be had.
-fn take_packaged(cache: &Path, program: &Program, target: &Path) -> Result<bool> {
+fn take_packaged(program: &Program, target: &Path) -> Result<bool> {
     let Some(package) = program.packaged_in else {
         return Ok(false);
     };
-    let prefix = cache.join("package");
-    let args = [
-        "create",
-        "--yes",
-        "--override-channels",
-        "--channel=conda-forge",
-        &format!("--prefix={}", prefix.display()),
-        &format!("{package}=={}", program.version),
-    ];
-    if let Err(error) = shell::output("micromamba", &args) {
-        eprintln!("kube build: from source, since there is no package: {error:#}");
+    let Some(path) = conda::program(package, program.version, program.name)? else {
         return Ok(false);
-    }
-    std::fs::copy(prefix.join("bin").join(program.name), target)
-        .with_context(|| format!("cannot take {} out of {package}", program.name))?;
-    std::fs::remove_dir_all(&prefix)?;
+    };
+    std::fs::copy(path, target)
+        .with_context(|| format!("cannot copy {} from {package}", program.name))?;
     Ok(true)
 }
 
@@ -95,7 +84,7 @@ fn build_one(cache: &Path, program: &Program, target: &Path) -> Result<()> {
         }
         Source::Published { module, package } => {
             let text = format!(
-                "module bench\n\ngo 1.26\n\nrequire {module} v{}\n\ntool {package}\n",
+                "module e2e\n\ngo 1.26\n\nrequire {module} v{}\n\ntool {package}\n",
                 program.version
             );
             std::fs::write(folder.join("go.mod"), text)?;
@@ -104,7 +93,7 @@ fn build_one(cache: &Path, program: &Program, target: &Path) -> Result<()> {
         }
         Source::Ours { module, text } => {
             std::fs::write(main.join("main.go"), text)?;
-            let mut module_file = "module bench\n\ngo 1.26\n".to_owned();
+            let mut module_file = "module e2e\n\ngo 1.26\n".to_owned();
             if !module.is_empty() {
                 module_file.push_str(&format!("\nrequire {module} v{}\n", program.version));
             }
@@ -180,7 +169,7 @@ fn kubernetes_module(folder: &Path) -> Result<()> {
 fn wrapper_module(version: &str, theirs: &str) -> String {
     let part_version = version.replacen("1.", "0.", 1);
     let mut text =
-        format!("module bench\n\ngo 1.26\n\nrequire k8s.io/kubernetes v{version}\n\nreplace (\n");
+        format!("module e2e\n\ngo 1.26\n\nrequire k8s.io/kubernetes v{version}\n\nreplace (\n");
     for line in theirs.lines() {
         if let Some((part, _)) = line.split_once("=> ./staging/") {
             let part = part.trim().trim_start_matches("replace ").trim();

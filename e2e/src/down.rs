@@ -3,8 +3,8 @@
 
 use crate::holder;
 use crate::run::Run;
-use crate::wait_until;
 use anyhow::{Result, bail};
+use quorate_support::wait;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
@@ -35,13 +35,13 @@ pub fn end(run: &Run) -> Result<()> {
     // The connection itself is the word; the holder closes it by ending.
     let connection = UnixStream::connect(run.control());
     if connection.is_ok() {
-        let gone = wait_until("the run is gone", DOWN_MAX, || !run.exists());
+        let gone = wait::until("the run is gone", DOWN_MAX, || !run.exists());
         if gone.is_ok() {
             return Ok(());
         }
     }
     holder::kill_first_process(run)?;
-    wait_until("its first process is dead", DOWN_MAX, || {
+    wait::until("its first process is dead", DOWN_MAX, || {
         run.first_process().is_none_or(|first| !first.is_alive())
     })?;
     holder::clean(run)

@@ -7,8 +7,9 @@
 use crate::image::{self, archive};
 use crate::processes::Processes;
 use crate::run::{FirstProcess, Run, start_ticks};
-use crate::{config, network, poll, provisioner, shell_in, try_wait_until, wait_until};
+use crate::{config, network, poll, provisioner, shell_in};
 use anyhow::{Context, Result};
+use quorate_support::wait;
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_change};
 use rustix::process::{WaitOptions, wait};
 use std::io::Read;
@@ -129,16 +130,16 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
             output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("False")
         })
     };
-    try_wait_until("the API server answers", READY_MAX, || {
+    wait::try_until("the API server answers", READY_MAX, || {
         processes.all_run()?;
         Ok(kubectl(&["get", "--raw", "/readyz"]))
     })?;
     processes.start_rest(&options)?;
     let storage = run.join("storage.yaml");
-    wait_until("storage classes are accepted", READY_MAX, || {
+    wait::until("storage classes are accepted", READY_MAX, || {
         kubectl(&["apply", "-f", &storage.to_string_lossy()])
     })?;
-    try_wait_until("the node is Ready", READY_MAX, || {
+    wait::try_until("the node is Ready", READY_MAX, || {
         processes.all_run()?;
         Ok(kubectl(&[
             "wait",
@@ -148,7 +149,7 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
         ]))
     })?;
     // Every pod is given this account's token.
-    wait_until("the default service account exists", READY_MAX, || {
+    wait::until("the default service account exists", READY_MAX, || {
         kubectl(&["get", "serviceaccount", "default"])
     })
 }
@@ -158,7 +159,7 @@ fn load_images(run: &Run) -> Result<()> {
     let options = run.options()?;
     let socket = run.containerd();
     let socket = socket.to_string_lossy();
-    wait_until("containerd answers", READY_MAX, || {
+    wait::until("containerd answers", READY_MAX, || {
         Path::new(&*socket).exists() && shell_in("ctr", &["-a", &socket, "version"]).is_ok()
     })?;
     let pause = run.join("pause.tar");

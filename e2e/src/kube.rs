@@ -1,4 +1,4 @@
-//! A running test cluster, seen from outside: commands inside its network, kubectl, images.
+//! The Kubernetes cluster that a scenario runs on: commands in its network, kubectl, images.
 
 use crate::inside;
 use crate::run::{FirstProcess, Run};
@@ -12,33 +12,56 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::thread::JoinHandle;
 
-/// A run whose processes live.
+#[derive(Clone)]
 pub struct Kube {
-    run: Run,
-    first: FirstProcess,
+    /// `None` for a cluster that the caller provides, which is reachable only through its API.
+    local: Option<(Run, FirstProcess)>,
+    kubeconfig: PathBuf,
     path: String,
 }
 
 impl Kube {
+    /// Connects to a run whose processes are alive.
     pub fn attach(run: &Run) -> Result<Self> {
         let first = run.first_process().filter(FirstProcess::is_alive);
         let first = first.with_context(|| format!("{} is not running", run.name()))?;
         let bin = run.options()?.bin;
         let path = std::env::var("PATH").unwrap_or_default();
         Ok(Self {
-            run: run.clone(),
-            first,
+            local: Some((run.clone(), first)),
+            kubeconfig: run.kubeconfig(),
             path: format!("{}:{path}", bin.display()),
         })
     }
 
+    /// Uses the caller's cluster, with the kubectl and helm on the PATH.
+    pub fn external(kubeconfig: &Path) -> Result<Self> {
+        let kubeconfig = kubeconfig
+            .canonicalize()
+            .with_context(|| format!("cannot open the kubeconfig {}", kubeconfig.display()))?;
+        Ok(Self {
+            local: None,
+            kubeconfig,
+            path: std::env::var("PATH").unwrap_or_default(),
+        })
+    }
+
+    fn local(&self) -> &(Run, FirstProcess) {
+        let local = self.local.as_ref();
+        local.expect("only portable scenarios run on an external cluster")
+    }
+
     pub fn run(&self) -> &Run {
-        &self.run
+        &self.local().0
+    }
+
+    fn pid(&self) -> u32 {
+        self.local().1.pid
     }
 
     /// A file of the run as its processes see it, with what they have mounted.
     pub fn inside(&self, path: &Path) -> PathBuf {
-        let mut inside = PathBuf::from(format!("/proc/{}/root", self.first.pid));
+        let mut inside = PathBuf::from(format!("/proc/{}/root", self.pid()));
         inside.extend(path.components().skip(1));
         inside
     }
@@ -48,21 +71,29 @@ impl Kube {
         format!(
             "  export KUBECONFIG={}\n  nsenter --net=/proc/{}/ns/net kubectl get nodes\n  \
              cargo xtask kube exec --name {} kubectl get nodes",
-            self.run.kubeconfig().display(),
-            self.first.pid,
-            self.run.name()
+            self.run().kubeconfig().display(),
+            self.pid(),
+            self.run().name()
         )
     }
 
     /// A command inside the run's network, with the run's tools first on the path and its
     /// credentials; files and processes are the host's.
     pub fn command(&self, program: &str) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = Command::new(if self.local.is_some() {
+            "nsenter"
+        } else {
+            program
+        });
         command
-            .arg(format!("--net=/proc/{}/ns/net", self.first.pid))
-            .args(["--", program])
-            .env("KUBECONFIG", self.run.kubeconfig())
+            .env("KUBECONFIG", &self.kubeconfig)
             .env("PATH", &self.path);
+        let Some((run, first)) = &self.local else {
+            return command;
+        };
+        command
+            .arg(format!("--net=/proc/{}/ns/net", first.pid))
+            .args(["--", program]);
         // What the tools remember belongs to the run and goes with it.
         for variable in [
             "KUBECACHEDIR",
@@ -70,7 +101,7 @@ impl Kube {
             "HELM_CONFIG_HOME",
             "HELM_DATA_HOME",
         ] {
-            command.env(variable, self.run.join("tmp").join(variable));
+            command.env(variable, run.join("tmp").join(variable));
         }
         command
     }
@@ -80,7 +111,7 @@ impl Kube {
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<JoinHandle<Result<T>>> {
-        let network = File::open(format!("/proc/{}/ns/net", self.first.pid));
+        let network = File::open(format!("/proc/{}/ns/net", self.pid()));
         let network = network.context("the run's network is gone")?;
         Ok(std::thread::spawn(move || {
             // Changes this thread alone; it never goes back, and ends with the work.
@@ -140,6 +171,6 @@ impl Kube {
     }
 
     pub fn load(&self, archive: &Path) -> Result<()> {
-        inside::import(&self.run.containerd().to_string_lossy(), archive)
+        inside::import(&self.run().containerd().to_string_lossy(), archive)
     }
 }

@@ -37,7 +37,7 @@ use kube::Kube;
 use run::Run;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 // Under the name by which people call it: it stands in every usage line.
 #[derive(Parser)]
@@ -54,8 +54,8 @@ enum Cli {
 
 #[derive(Subcommand)]
 enum KubeCommand {
-    /// Builds every program of the test cluster into a cache, once: in 8 minutes on two idle cores, in up
-    /// to 40 on busy ones.
+    /// Builds every program of the test cluster into a cache, once: in 8 minutes on two idle cores,
+    /// in up to 40 on busy ones.
     Build,
     /// Says whether this machine can run the test cluster; fails with what it lacks.
     Able,
@@ -218,28 +218,4 @@ fn shell_in(program: &str, args: &[&str]) -> Result<()> {
 /// A short pause between two looks at a real process.
 fn poll() {
     std::thread::sleep(Duration::from_millis(50));
-}
-
-/// Looks again and again until `holds`, or fails after `longest` with a message that says what was
-/// waited for.
-fn wait_until(what: &str, longest: Duration, mut holds: impl FnMut() -> bool) -> Result<()> {
-    try_wait_until(what, longest, || Ok(holds()))
-}
-
-/// Like [`wait_until`], and gives up at the first error.
-fn try_wait_until(
-    what: &str,
-    longest: Duration,
-    mut holds: impl FnMut() -> Result<bool>,
-) -> Result<()> {
-    #[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
-    let deadline = Instant::now() + longest;
-    while !holds()? {
-        #[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
-        if Instant::now() > deadline {
-            bail!("waited {} s, in vain, until {what}", longest.as_secs());
-        }
-        poll();
-    }
-    Ok(())
 }

@@ -1,7 +1,7 @@
 //! What the test cluster takes from Debian: the container runtime, plug-ins, and small tools.
 
 use anyhow::{Result, bail};
-use quorate_support::shell;
+use quorate_support::packages;
 use std::path::{Path, PathBuf};
 
 /// Folder of the network plug-ins, as Debian packs them.
@@ -34,14 +34,7 @@ pub fn install() -> Result<()> {
             missing.join(", ")
         );
     }
-    let quiet = [("DEBIAN_FRONTEND", "noninteractive")];
-    shell::run_with("apt-get", &["update", "-qq"], &quiet)?;
-    let args = [
-        &["install", "-y", "-qq", "--no-install-recommends"],
-        missing.as_slice(),
-    ]
-    .concat();
-    shell::run_with("apt-get", &args, &quiet)?;
+    packages::install(&missing.join(" "))?;
     let missing = self::missing();
     if !missing.is_empty() {
         bail!(

@@ -1,5 +1,5 @@
-//! Whether this machine can run the test cluster at all: tried out, not guessed, in a namespace that is
-//! gone a moment later.
+//! Whether this machine can run the test cluster at all: tried out, not guessed, in a namespace
+//! that is gone a moment later.
 //!
 //! Containers and shared build machines often allow some of it. A run would fail there too, but
 //! late, and by what a plug-in or the kubelet has to say about it.

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The provisioner's name in the storage classes of `assets/storage.yaml`.
-const PROVISIONER: &str = "kube.quorate.dev";
+const PROVISIONER: &str = "e2e.quorate.dev";
 /// How long the API may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 

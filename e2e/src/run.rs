@@ -1,4 +1,5 @@
-//! One run of the test cluster: a folder that holds all of its state, and the names of what is in it.
+//! One run of the test cluster: a folder that holds all of its state, and the names of what is in
+//! it.
 //!
 //! The folder's name is the run's name. Several runs exist side by side; whoever creates the folder
 //! owns it. Must not know: what the processes are.

@@ -3,9 +3,10 @@
 use crate::holder::STAY;
 use crate::kube::Kube;
 use crate::run::{self, Run};
-use crate::{able, build, poll, wait_until};
+use crate::{build, poll, preflight};
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use quorate_support::wait;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -158,7 +159,7 @@ fn start_holder(run: &Run) -> Result<Child> {
 
 fn wait_ready(run: &Run, holder: &mut Child) -> Result<()> {
     let mut trouble = None;
-    wait_until("the node is Ready", UP_MAX, || {
+    wait::until("the node is Ready", UP_MAX, || {
         if let Ok(text) = std::fs::read_to_string(run.join("failed")) {
             trouble = Some(text);
         } else if holder.try_wait().is_ok_and(|status| status.is_some()) {

@@ -5,6 +5,7 @@ use crate::lone;
 use quorate_node::Node;
 use quorate_node::client::{Caller, Interval, Put, RangeRequest, Revision, Terms};
 use quorate_node::config::{AutoCompaction, HotSettings};
+use quorate_support::wait;
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -46,12 +47,8 @@ async fn write(node: &Node) -> i64 {
 /// Writes, and waits until nothing older than that can be read.
 async fn write_until_compacted(node: &Node) {
     let revision = write(node).await;
-    let compacted = async {
-        while can_read(node, revision - 1).await {
-            tokio::time::sleep(Duration::from_millis(10)).await; // poll interval
-        }
-    };
-    let waited = tokio::time::timeout(PATIENCE, compacted).await;
+    let compacted = async || !can_read(node, revision - 1).await;
+    let waited = wait::until_async("a compaction", PATIENCE, compacted).await;
     waited.expect("the revision is older than a second");
     assert!(can_read(node, revision).await);
 }

@@ -4,6 +4,7 @@ use quorate_api::{client, etcdserverpb as pb};
 use quorate_node::client::{Bootstrap, Caller, Terms};
 use quorate_node::config::HotSettings;
 use quorate_node::{Node, NodeConfig};
+use quorate_support::wait;
 use std::io::Write;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -146,10 +147,7 @@ pub async fn next<T>(stream: &mut tonic::Streaming<T>) -> T {
 }
 
 pub async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await; // poll interval
-        }
-    };
-    tokio::time::timeout(PATIENCE, waiting).await.expect(what);
+    wait::until_async(what, PATIENCE, holds)
+        .await
+        .expect("the condition holds in time");
 }

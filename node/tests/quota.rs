@@ -6,6 +6,7 @@ use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
 use quorate_node::Node;
 use quorate_node::config::HotSettings;
+use quorate_support::wait;
 use std::time::Duration;
 use tempfile::TempDir;
 use tonic::Code;
@@ -65,12 +66,8 @@ async fn a_full_store_is_written_again_after_a_compaction() {
     };
     let compacted = client.compact(compact).await;
     compacted.expect("a compaction needs no room");
-    let written = async {
-        while put(&mut client).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await; // poll interval
-        }
-    };
-    let waited = tokio::time::timeout(PATIENCE, written).await;
+    let written = async || put(&mut client).await.is_ok();
+    let waited = wait::until_async("a write", PATIENCE, written).await;
     waited.expect("nearly nothing is in use");
     node.stop().await;
 }

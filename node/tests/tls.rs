@@ -9,6 +9,7 @@ use quorate_api::tls::{ClientTls, Material};
 use quorate_member::testing::pki::{LOCAL, TestCa, put, put_leaf};
 use quorate_node::config::{Allowed, InitialMember, InitialState, PortTls, Start, TlsSettings};
 use quorate_node::{Node, NodeConfig};
+use quorate_support::wait;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
@@ -161,13 +162,9 @@ async fn put_key(client: &Client, key: String) -> Result<(), api::Error> {
 }
 
 async fn await_leader(client: &Client) {
-    for _ in 0..600 {
-        if put_key(client, "first".to_owned()).await.is_ok() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await; // poll interval
-    }
-    panic!("no leader within 30 s");
+    let written = async || put_key(client, "first".to_owned()).await.is_ok();
+    let waited = wait::until_async("a leader", Duration::from_secs(30), written).await;
+    waited.expect("the cluster elects a leader");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -225,13 +222,9 @@ async fn write_on(
 /// Waits until the writers have written so much more.
 async fn more(written: &AtomicU64, count: u64) {
     let goal = written.load(Ordering::Relaxed) + count;
-    for _ in 0..1200 {
-        if written.load(Ordering::Relaxed) >= goal {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await; // poll interval
-    }
-    panic!("the writers stand still");
+    let reached = async || written.load(Ordering::Relaxed) >= goal;
+    let waited = wait::until_async("more writes", Duration::from_secs(60), reached).await;
+    waited.expect("the writers make progress");
 }
 
 /// Every member must report, on each port, a leaf not seen before.

@@ -1,26 +1,11 @@
-//! `test`, `ci` and `fix`: what runs before every change lands.
+//! `ci` and `fix`: the static checks, and the generated files that they compare.
 
 use crate::{chart, faults, planted, tidy};
 use anyhow::{Result, bail};
-use quorate_support::{go, shell};
-use std::time::Instant;
+use quorate_support::{go, shell, wait};
 
 /// Kubernetes 1.37. A table of a later release reads the objects of earlier ones.
 const CLIENT_GO: &str = "v0.37.4";
-
-/// Every test that needs nothing but this repository and Rust.
-pub fn test() -> Result<()> {
-    stage("tidy", tidy::run)?;
-    // Quiet are the tests and not cargo: the first time it compiles for ten minutes.
-    stage("tests and scripts", || {
-        let args = ["test", "--workspace", "--locked", "--", "--quiet"];
-        shell::run("cargo", &args)
-    })?;
-    stage("simulator, regression seeds", || {
-        simulate(&["--regression", "--seeds", "200"])?;
-        simulate(&["--nodes", "--regression", "--seeds", "100"])
-    })
-}
 
 /// All static checks; writes nothing.
 pub fn ci() -> Result<()> {
@@ -31,17 +16,10 @@ pub fn ci() -> Result<()> {
     stage("manifests", || manifests(true))?;
     stage("fault matrix", || faults::document(true))?;
     stage("tidy", tidy::run)?;
-    stage("clippy", || {
-        let args = [
-            "clippy",
-            "--workspace",
-            "--all-targets",
-            "--locked",
-            "--",
-            "-D",
-            "warnings",
-        ];
-        shell::run("cargo", &args)
+    stage("clippy", || clippy(&["--workspace", "--all-targets"]))?;
+    // Without the features of the simulator, unused code and imports differ.
+    stage("clippy, features that ship", || {
+        clippy(&["--package", "quorate"])
     })?;
     stage("docs", || {
         let args = [
@@ -53,6 +31,15 @@ pub fn ci() -> Result<()> {
         ];
         shell::run_with("cargo", &args, &[("RUSTDOCFLAGS", "-D warnings")])
     })
+}
+
+fn clippy(selection: &[&str]) -> Result<()> {
+    let args = [
+        &["clippy", "--locked"],
+        selection,
+        &["--", "-D", "warnings"],
+    ];
+    shell::run("cargo", &args.concat())
 }
 
 /// Formats and regenerates what is generated.
@@ -122,9 +109,8 @@ pub fn kubernetes_types() -> Result<()> {
     )?)
 }
 
-/// Builds another program of this workspace, a `--bin` or an `--example`, and returns its path. The
-/// whole workspace, so that it is what the tests have built: one package alone would have other
-/// features, and every dependency would be compiled again.
+/// Builds a `--bin` or an `--example` of this workspace and returns its path. It selects the whole
+/// workspace, so that cargo reuses what the tests have built.
 pub fn built(kind: &str, name: &str) -> Result<String> {
     let args = ["build", "--locked", "--workspace", kind, name];
     shell::run("cargo", &args)?;
@@ -150,14 +136,11 @@ fn manifests(check: bool) -> Result<()> {
     Ok(())
 }
 
-fn stage(name: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "progress for people; decides nothing"
-    )]
-    let start = Instant::now();
+/// Runs one step and prints how long it took.
+pub fn stage<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let start = wait::now();
     eprintln!("== {name}");
-    work()?;
+    let result = work()?;
     eprintln!("== {name}: done in {:.1} s", start.elapsed().as_secs_f64());
-    Ok(())
+    Ok(result)
 }

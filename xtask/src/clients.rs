@@ -1,8 +1,9 @@
 //! `cargo xtask clients`: the programs of `examples/`, with etcd's libraries, on three members.
 
-use crate::cluster::{self, Cluster};
-use crate::{checks, packages};
+use crate::checks;
 use anyhow::{Result, ensure};
+use quorate_support::cluster::{self, Cluster};
+use quorate_support::packages;
 use quorate_support::shell;
 
 const BASE_PORT: u16 = 24_790;
@@ -23,12 +24,17 @@ const EXAMPLES: [[&str; 4]; 4] = [
 const EXPECTED: &str = "read: hello\nswapped: true\nswapped again: false\nwatched: hello, world\n\
                         keys after the lease: 0\n";
 
-pub fn run() -> Result<()> {
+pub fn run(rotation: Option<usize>) -> Result<()> {
     let rust = checks::built("--example", "client")?;
     let folder = shell::target().join("clients");
     let cluster = Cluster::start(&cluster::quorate()?, &folder.join("members"), BASE_PORT)?;
     let mut scripts = vec![("rust", rust)];
-    for [language, program, packages, script] in EXAMPLES {
+    let [go, others @ ..] = EXAMPLES;
+    let chosen = match rotation {
+        Some(number) => vec![go, others[number % others.len()]],
+        None => EXAMPLES.to_vec(),
+    };
+    for [language, program, packages, script] in chosen {
         packages::need(program, packages)?;
         scripts.push((language, format!("cd examples/{language} && {script}")));
     }

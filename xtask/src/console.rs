@@ -1,9 +1,9 @@
 //! `cargo xtask console`: the web console is built with npm, and tried in Chromium. What comes of
 //! it is committed, so that `cargo build` needs neither.
 
-use crate::{cluster, packages};
 use anyhow::Result;
 use quorate_support::shell;
+use quorate_support::{cluster, packages};
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -31,6 +31,13 @@ pub enum Command {
     Large,
 }
 
+/// Installs the programs that the browser tests need.
+pub fn install_browser() -> Result<()> {
+    packages::need("npm", "npm")?;
+    packages::need("chromium", "chromium fonts-dejavu-core")?;
+    packages::need("openssl", "openssl")
+}
+
 pub fn run(options: &Options) -> Result<()> {
     packages::need("npm", "npm")?;
     let npm =
@@ -54,8 +61,7 @@ pub fn run(options: &Options) -> Result<()> {
                 .collect()
         }
     };
-    packages::need("chromium", "chromium fonts-dejavu-core")?;
-    packages::need("openssl", "openssl")?;
+    install_browser()?;
     let program = cluster::quorate()?.program;
     shell::run_with(
         "node",

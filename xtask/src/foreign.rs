@@ -1,9 +1,9 @@
 //! `cargo xtask foreign`: OpenStack's tooz and Patroni, unchanged, on three members. The trials are
 //! in `xtask/foreign`, in the language of those two.
 
-use crate::{cluster, packages};
 use anyhow::{Context, Result};
 use quorate_support::shell;
+use quorate_support::{cluster, packages};
 use std::path::Path;
 
 /// The system's own, which the user that PostgreSQL runs as can read.

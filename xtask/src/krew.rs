@@ -1,7 +1,7 @@
 //! `cargo xtask krew`: the plugin of kubectl as krew installs it.
 
-use crate::cluster;
 use anyhow::Result;
+use quorate_support::cluster;
 use quorate_support::shell;
 use sha2::{Digest, Sha256};
 use std::env::consts::{ARCH, OS};

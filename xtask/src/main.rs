@@ -4,21 +4,24 @@ mod bench;
 mod chart;
 mod checks;
 mod clients;
-mod cluster;
 mod compat;
 mod console;
+mod deny;
 mod faults;
 mod foreign;
 mod krew;
 mod kube;
 mod nightly;
-mod packages;
 mod planted;
+mod quickstart;
+mod scripts;
 mod site;
+mod test;
 mod tidy;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
+use quorate_support::etcd;
 use std::process::ExitCode;
 
 /// Automation of Quorate: checks, code generation, simulation, comparison with real etcd.
@@ -35,6 +38,14 @@ enum Command {
     Test,
     /// All static checks: format, generated files, tidy, clippy, docs. Writes nothing.
     Ci,
+    /// Runs the README's first command, with the features that ship.
+    Quickstart,
+    /// Checks the licenses and sources of dependencies, and the banned ones.
+    Deny,
+    /// Lints and type-checks Python, Go, JavaScript and shell files.
+    LintScripts,
+    /// Installs the programs of other projects that the checks need, before they are needed.
+    Tools,
     /// Formats the sources and regenerates what is generated.
     Fix,
     /// The project's own rules about layout, text and dependencies.
@@ -50,7 +61,11 @@ enum Command {
     /// Builds the web console into `node/console` (needs Node); its subcommands test it.
     Console(console::Options),
     /// Runs the example clients in five languages against three members.
-    Clients,
+    Clients {
+        /// Run Rust, Go, and the one other language that this number selects.
+        #[arg(long, value_name = "N")]
+        rotation: Option<usize>,
+    },
     /// Packs `kubectl quorate` for krew.
     Krew {
         /// Where the archive is going to be published.
@@ -88,7 +103,7 @@ enum Command {
     /// A real one-node Kubernetes in namespaces of its own, and the tests that need one.
     #[command(disable_help_flag = true)]
     Kube(OfKubeBench),
-    /// Lints, tests and renders the Helm chart, tests the alerts (needs Go, kubectl, helm's cache).
+    /// Lints, tests and renders the Helm chart, tests the alerts (needs Go).
     Chart(chart::Options),
     /// The long runs: all seeds, all planted bugs, many rounds of kill and heal.
     Nightly {
@@ -104,16 +119,28 @@ struct OfKubeBench {
     args: Vec<String>,
 }
 
+fn install_tools() -> Result<()> {
+    console::install_browser()?;
+    site::mdbook()?;
+    deny::program()?;
+    etcd::oracle()?;
+    chart::install_tools()
+}
+
 fn main() -> ExitCode {
     let result: Result<()> = match Cli::parse().command {
-        Command::Test => checks::test(),
+        Command::Test => test::run(),
         Command::Ci => checks::ci(),
+        Command::Quickstart => quickstart::run(),
+        Command::Deny => deny::run(),
+        Command::LintScripts => scripts::run(),
+        Command::Tools => install_tools(),
         Command::Fix => checks::fix(),
         Command::Tidy => tidy::run(),
         Command::Codegen { check } => checks::codegen(check),
         Command::KubernetesTypes => checks::kubernetes_types(),
         Command::Console(options) => console::run(&options),
-        Command::Clients => clients::run(),
+        Command::Clients { rotation } => clients::run(rotation),
         Command::Krew { url } => krew::run(&url),
         Command::Site => site::run(),
         Command::Sim { planted, args } => {

@@ -1,6 +1,6 @@
-//! What is too long for every change: run it before an issue is called done.
+//! The runs that take too long for CI. Run them before a release.
 
-use crate::{bench, checks, compat, console, faults, foreign, kube, planted};
+use crate::{bench, checks, compat, console, deny, faults, foreign, kube, planted};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_support::shell;
@@ -8,7 +8,7 @@ use quorate_support::shell;
 /// Each can be run by itself.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Part {
-    /// Licences, sources and advisories.
+    /// Security advisories against the locked dependencies.
     Dependencies,
     /// A million seeds of the core.
     Core,
@@ -56,7 +56,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
         )
     };
     match part {
-        Part::Dependencies => dependencies(),
+        Part::Dependencies => deny::advisories(),
         Part::Core => {
             std::fs::write(&marks, "")?;
             simulate("--seeds 1000000")
@@ -121,20 +121,6 @@ fn faults() -> Result<()> {
     ];
     shell::run_with("cargo", &args, &all)?;
     faults::run(&faults::Options::default())
-}
-
-/// What `deny.toml` asks of everything that we lock.
-fn dependencies() -> Result<()> {
-    if shell::output("cargo", &["deny", "--version"]).is_err() {
-        shell::run("cargo", &["install", "cargo-deny", "--locked"])?;
-    }
-    shell::run("cargo", &["deny", "check", "bans", "licenses", "sources"])?;
-    // The advisories live in a repository of their own, which a closed network does not reach.
-    if let Err(error) = shell::run("cargo", &["deny", "fetch", "db"]) {
-        println!("the published advisories are NOT checked, they cannot be fetched: {error:#}");
-        return Ok(());
-    }
-    shell::run("cargo", &["deny", "check", "--disable-fetch", "advisories"])
 }
 
 #[derive(Parser)]

@@ -3,7 +3,7 @@
 
 use crate::checks;
 use anyhow::{Context, Result, ensure};
-use quorate_support::{go, shell};
+use quorate_support::{conda, shell};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -175,32 +175,7 @@ fn section(path: &str, schema: &Value, page: &mut String) {
     }
 }
 
-/// conda-forge's build where `micromamba` is at hand; compiling it takes minutes.
-fn mdbook() -> Result<PathBuf> {
-    let folder = go::cache()?.join(format!("mdbook-{MDBOOK}"));
-    let (program, root) = (folder.join("bin/mdbook"), folder.to_string_lossy());
-    let create = [
-        "create",
-        "-y",
-        "-q",
-        "-p",
-        &root,
-        "-c",
-        "conda-forge",
-        &format!("mdbook={MDBOOK}"),
-    ];
-    if !program.exists() && shell::output("micromamba", &create).is_err() {
-        shell::run(
-            "cargo",
-            &[
-                "install",
-                "--locked",
-                "--debug",
-                "--root",
-                &root,
-                &format!("mdbook@{MDBOOK}"),
-            ],
-        )?;
-    }
-    Ok(program)
+/// Installs mdBook if it is missing, and returns its path.
+pub fn mdbook() -> Result<PathBuf> {
+    conda::rust_program("mdbook", MDBOOK)
 }

@@ -1,12 +1,15 @@
 //! Members as child processes, and the little HTTP that the tests speak to them.
 
+use quorate_support::cluster::{self, Server};
+use quorate_support::wait;
 use std::fs;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::ops::Deref;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The program.
 const NODE: &str = env!("CARGO_BIN_EXE_quorate");
@@ -23,15 +26,9 @@ pub fn rounds() -> usize {
 }
 
 /// Waits for a condition; panics with `what` when it does not come true.
-#[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
-pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(
-            Instant::now() < deadline,
-            "waited {PATIENCE:?} in vain for: {what}"
-        );
-        std::thread::sleep(Duration::from_millis(20)); // poll interval
+pub fn wait_for(what: &str, condition: impl FnMut() -> bool) {
+    if let Err(error) = wait::until(what, PATIENCE, condition) {
+        panic!("{error}");
     }
 }
 
@@ -50,47 +47,36 @@ pub fn free_ports() -> u16 {
     panic!("no block of free ports between 20000 and 30000");
 }
 
-/// A static cluster of three; its processes end with the value.
+/// A static cluster of three members. Where the shared cluster returns an error, this one panics.
 pub struct Cluster {
-    /// Where the data is; removed at the end.
+    members: cluster::Cluster,
+    /// Holds the data and the logs.
     pub dir: tempfile::TempDir,
-    base: u16,
-    nodes: [Option<Child>; 3],
+}
+
+impl Deref for Cluster {
+    type Target = cluster::Cluster;
+
+    fn deref(&self) -> &Self::Target {
+        &self.members
+    }
 }
 
 impl Cluster {
     /// Starts three members and waits until each serves.
     pub fn start() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Self {
-            dir,
-            base: free_ports(),
-            nodes: [None, None, None],
+        let server = Server {
+            name: "quorate",
+            program: NODE.into(),
+            first: &["node"],
+            more: &["--log-level=info"],
         };
-        for slot in 0..3 {
-            cluster.spawn(slot);
-        }
+        let members = cluster::Cluster::start(&server, dir.path(), free_ports());
+        let members = members.expect("the cluster starts");
+        let cluster = Self { members, dir };
         cluster.wait_ready(&[0, 1, 2]);
         cluster
-    }
-
-    /// The client port of a member.
-    pub fn port(&self, slot: usize) -> u16 {
-        self.base + 10 * u16::try_from(slot).expect("a small slot")
-    }
-
-    /// The data directory of a member.
-    pub fn data(&self, slot: usize) -> PathBuf {
-        self.dir.path().join(format!("m{slot}"))
-    }
-
-    /// What a member has logged so far.
-    pub fn log(&self, slot: usize) -> String {
-        std::fs::read_to_string(self.log_path(slot)).unwrap_or_default()
-    }
-
-    fn log_path(&self, slot: usize) -> PathBuf {
-        self.dir.path().join(format!("m{slot}.log"))
     }
 
     /// Starts a member's process; its directory may be new or old.
@@ -98,40 +84,17 @@ impl Cluster {
         self.spawn_with(slot, &[]);
     }
 
-    /// The flags that say who a member is.
-    pub fn identity(&self, slot: usize) -> [String; 4] {
-        let peer = |slot| format!("http://127.0.0.1:{}", self.port(slot) + 1);
-        let initial = [0, 1, 2].map(|n| format!("m{n}={}", peer(n)));
-        [
-            format!("--name=m{slot}"),
-            format!("--data-dir={}", self.data(slot).display()),
-            format!("--initial-advertise-peer-urls={}", peer(slot)),
-            format!("--initial-cluster={}", initial.join(",")),
-        ]
-    }
-
-    /// Starts a member's process with more flags, which win.
+    /// Starts a member's process with more flags, which override the others.
     pub fn spawn_with(&mut self, slot: usize, more: &[String]) {
-        let client = format!("http://127.0.0.1:{}", self.port(slot));
-        let peer = format!("http://127.0.0.1:{}", self.port(slot) + 1);
-        let ports = [
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls={peer}"),
-        ];
-        let args = [&self.identity(slot)[..], &ports, more].concat();
-        self.nodes[slot] = Some(spawn_node(&args, &self.log_path(slot)));
+        self.members.spawn(slot, more).expect("the member starts");
     }
 
-    /// Kills a member as a power button would.
+    /// Kills a member with SIGKILL.
     pub fn kill(&mut self, slot: usize) {
-        if let Some(mut node) = self.nodes[slot].take() {
-            node.kill().expect("the process is ours");
-            node.wait().expect("it was killed");
-        }
+        self.members.kill(slot);
     }
 
-    /// Tells a member to stop in good order, and does not wait for it.
+    /// Sends SIGTERM to a member, and does not wait for it.
     pub fn terminate(&self, slot: usize) {
         self.signal(slot, "TERM");
     }
@@ -144,57 +107,27 @@ impl Cluster {
         assert!(sent.expect("kill runs").success());
     }
 
-    /// The process of a member.
-    pub fn pid(&self, slot: usize) -> u32 {
-        let node = self.nodes[slot].as_ref();
-        node.expect("the member was started").id()
-    }
-
-    /// Whether a member's process has not ended.
+    /// Returns whether a member's process is still running.
     pub fn runs(&mut self, slot: usize) -> bool {
-        let node = self.nodes[slot].as_mut().expect("the member was started");
-        node.try_wait().expect("it is our child").is_none()
+        self.members.exit_status(slot).is_none()
     }
 
-    /// Waits until a member's process has ended by itself; its exit code.
+    /// Waits until a member's process exits, and returns its exit code.
     pub fn wait_exit(&mut self, slot: usize) -> Option<i32> {
-        let mut node = self.nodes[slot].take().expect("the member was started");
-        let mut code = None;
-        wait_for(&format!("m{slot} to stop by itself"), || {
-            node.try_wait()
-                .expect("it is our child")
-                .is_some_and(|status| {
-                    code = status.code();
-                    true
-                })
-        });
-        code
+        wait_for(&format!("m{slot} to exit"), || !self.runs(slot));
+        self.members.exit_status(slot)?.code()
     }
 
-    /// Waits until every listed member answers linearizable reads.
+    /// Waits until every listed member serves linearizable reads.
     pub fn wait_ready(&self, slots: &[usize]) {
-        for slot in slots {
-            let port = self.port(*slot);
-            wait_for(
-                &format!("m{slot} to be ready; its log:\n{}", self.log(*slot)),
-                || http(port, "GET", "/readyz", "").is_ok_and(|(status, _)| status == 200),
-            );
-        }
+        slots.iter().for_each(|slot| wait_serving(self.port(*slot)));
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for slot in 0..3 {
-            if std::thread::panicking() {
-                let log = self.log(slot);
-                let lines: Vec<&str> = log.lines().collect();
-                eprintln!(
-                    "m{slot}:\n{}",
-                    lines[lines.len().saturating_sub(15)..].join("\n")
-                );
-            }
-            self.kill(slot);
+        if std::thread::panicking() {
+            (0..3).for_each(|slot| eprintln!("m{slot}:\n{}", self.log_tail(slot)));
         }
     }
 }
@@ -217,7 +150,7 @@ pub fn copy(from: &Path, to: &Path) {
 
 /// Waits until the member on this port answers linearizable reads.
 pub fn wait_serving(port: u16) {
-    wait_for("a member to be ready", || {
+    wait_for(&format!("the member on port {port} to be ready"), || {
         http(port, "GET", "/readyz", "").is_ok_and(|(status, _)| status == 200)
     });
 }

@@ -2,7 +2,8 @@
 
 use super::harness::{Cluster, rounds, wait_for};
 use super::writers::{Writers, judge};
-use std::time::{Duration, Instant};
+use quorate_support::wait;
+use std::time::Duration;
 
 /// Longer than a member lets its disk hang; a minute where the loops are long.
 fn pause() -> Duration {
@@ -10,23 +11,16 @@ fn pause() -> Duration {
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the pause of real processes is measured"
-)]
 fn members_that_were_all_suspended_under_load_go_on_when_they_wake() {
     let mut cluster = Cluster::start();
     let ports = [cluster.port(0), cluster.port(1), cluster.port(2)];
     let writers = Writers::start(&ports);
     wait_for("writes to be acknowledged", || writers.acknowledged() > 200);
     (0..3).for_each(|slot| cluster.signal(slot, "STOP"));
-    let stopped = Instant::now();
-    while stopped.elapsed() < pause() {
-        std::thread::sleep(Duration::from_millis(100)); // poll interval
-    }
+    std::thread::sleep(pause()); // the injected fault
     let before = writers.acknowledged();
     (0..3).for_each(|slot| cluster.signal(slot, "CONT"));
-    let woken = Instant::now();
+    let woken = wait::now();
     cluster.wait_ready(&[0, 1, 2]);
     let ready = woken.elapsed();
     wait_for("writes to go on", || writers.acknowledged() > before);

@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Config
 clusters:
-- name: bench
+- name: e2e
   cluster:
     server: https://{{NODE}}:6443
     certificate-authority: {{RUN}}/certs/apiserver.crt
@@ -9,6 +9,6 @@ users:
 - name: admin
   user: {token: "{{TOKEN}}"}
 contexts:
-- name: bench
-  context: {cluster: bench, user: admin}
-current-context: bench
+- name: e2e
+  context: {cluster: e2e, user: admin}
+current-context: e2e

@@ -3,14 +3,14 @@ kind: StorageClass
 metadata:
   name: standard
   annotations: {storageclass.kubernetes.io/is-default-class: "true"}
-provisioner: bench.quorate.dev
+provisioner: e2e.quorate.dev
 allowVolumeExpansion: true
 reclaimPolicy: Delete
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: standard-late}
-provisioner: bench.quorate.dev
+provisioner: e2e.quorate.dev
 allowVolumeExpansion: true
 reclaimPolicy: Delete
 volumeBindingMode: WaitForFirstConsumer
@@ -18,7 +18,7 @@ volumeBindingMode: WaitForFirstConsumer
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: fixed-size}
-provisioner: bench.quorate.dev
+provisioner: e2e.quorate.dev
 allowVolumeExpansion: false
 reclaimPolicy: Delete
 ---
@@ -26,7 +26,7 @@ reclaimPolicy: Delete
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: sized}
-provisioner: bench.quorate.dev
+provisioner: e2e.quorate.dev
 parameters: {size: enforced}
 allowVolumeExpansion: true
 reclaimPolicy: Delete

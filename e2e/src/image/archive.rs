@@ -1,18 +1,15 @@
 //! Image archives as `docker save` writes them and `ctr images import` and `docker load` read them:
 //! a tar with one layer, a config and a manifest.
 //!
-//! The tar format is the POSIX one, of which files, folders and links suffice. All times are zero
-//! and all names sorted by the caller, so that equal contents give equal bytes.
+//! All times are zero and the caller sorts the names, so equal contents give equal bytes.
 
 use super::Config;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::path::Path;
-
-/// Bytes of a block; headers and contents are padded to it.
-const BLOCK: usize = 512;
+use tar::{Builder, EntryType, Header};
 
 #[derive(Debug)]
 pub struct Image {
@@ -163,50 +160,29 @@ fn with_parents(files: &[File]) -> Vec<File> {
 }
 
 fn tar(files: &[impl std::borrow::Borrow<File>]) -> Result<Vec<u8>> {
-    let mut out = Vec::new();
+    let mut builder = Builder::new(Vec::new());
     for file in files {
         let file = file.borrow();
-        let bytes: &[u8] = match &file.content {
-            Content::Bytes(bytes) => bytes,
-            Content::Folder | Content::Link(_) => &[],
+        let mut header = Header::new_ustar();
+        let (kind, bytes, slash): (_, &[u8], _) = match &file.content {
+            Content::Bytes(bytes) => (EntryType::Regular, bytes, ""),
+            Content::Folder => (EntryType::Directory, &[], "/"),
+            Content::Link(target) => {
+                header.set_link_name(target)?;
+                (EntryType::Symlink, &[], "")
+            }
         };
-        out.extend_from_slice(&header(file, bytes.len())?);
-        out.extend_from_slice(bytes);
-        out.resize(out.len().next_multiple_of(BLOCK), 0);
+        header.set_path(format!("{}{slash}", file.path))?;
+        header.set_entry_type(kind);
+        header.set_mode(file.mode);
+        header.set_size(bytes.len() as u64);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(0);
+        header.set_cksum();
+        builder.append(&header, bytes)?;
     }
-    // Two empty blocks end the archive.
-    out.resize(out.len() + 2 * BLOCK, 0);
-    Ok(out)
-}
-
-/// A header of the POSIX format: fixed fields, numbers in octal text, a sum over all bytes.
-fn header(file: &File, size: usize) -> Result<[u8; BLOCK]> {
-    let mut header = [0_u8; BLOCK];
-    let mut put = |at: usize, room: usize, text: &str| -> Result<()> {
-        if text.len() > room {
-            bail!("{text:?} has more than the {room} bytes that a tar header has room for");
-        }
-        header[at..at + text.len()].copy_from_slice(text.as_bytes());
-        Ok(())
-    };
-    let (kind, link, slash) = match &file.content {
-        Content::Bytes(_) => ("0", "", ""),
-        Content::Folder => ("5", "", "/"),
-        Content::Link(target) => ("2", target.as_str(), ""),
-    };
-    put(0, 100, &format!("{}{slash}", file.path))?; // name
-    put(100, 8, &format!("{:07o}", file.mode))?;
-    put(108, 8, "0000000")?; // user: root
-    put(116, 8, "0000000")?; // group: root
-    put(124, 12, &format!("{size:011o}"))?;
-    put(136, 12, "00000000000")?; // time
-    put(148, 8, "        ")?; // the sum counts itself as spaces
-    put(156, 1, kind)?;
-    put(157, 100, link)?;
-    put(257, 8, "ustar\x0000")?;
-    let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-    header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    Ok(header)
+    Ok(builder.into_inner()?)
 }
 
 fn hex(bytes: &[u8]) -> String {

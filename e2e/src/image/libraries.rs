@@ -5,22 +5,15 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
 use std::path::PathBuf;
 
-/// Builds the program as the tests do, takes out what only a debugger reads, and returns it with
-/// its libraries.
+/// Returns a stripped copy of the binary that `QUORATE_BIN` names, and its libraries. Without that
+/// variable, it uses the debug build.
 pub fn program_of_the_tests() -> Result<(PathBuf, Vec<File>)> {
-    // The example makes cargo choose the same features of dependencies as for tests, so that
-    // nothing is compiled a second time.
-    let args = [
-        "build",
-        "--locked",
-        "--workspace",
-        "--bin",
-        "quorate",
-        "--example",
-        "crd",
-    ];
-    shell::run("cargo", &args)?;
-    let built = shell::target().join("debug/quorate");
+    let built = if let Some(program) = std::env::var_os("QUORATE_BIN") {
+        PathBuf::from(program)
+    } else {
+        shell::run("cargo", &["build", "--locked"])?;
+        shell::target().join("debug/quorate")
+    };
     let built = built.to_string_lossy();
     let folder = shell::target().join("image");
     std::fs::create_dir_all(&folder)?;

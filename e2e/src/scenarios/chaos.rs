@@ -90,7 +90,7 @@ struct Killer {
 
 impl Killer {
     fn start(kube: &Kube) -> Result<Self> {
-        let kube = Kube::attach(kube.run())?;
+        let kube = kube.clone();
         let (stop, kills): (Arc<AtomicBool>, Arc<AtomicUsize>) = Default::default();
         let (stopped, counted) = (stop.clone(), kills.clone());
         let thread = std::thread::spawn(move || {

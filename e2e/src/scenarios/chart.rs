@@ -1,9 +1,9 @@
 //! The chart as a user installs it, in a namespace that enforces restricted pod security.
 
 use super::{Kube, manifests};
-use crate::wait_until;
 use anyhow::{Context, Result, bail};
 use quorate_support::shell;
+use quorate_support::wait;
 use std::time::Duration;
 
 pub const SYSTEM: &str = "quorate-system";
@@ -61,6 +61,24 @@ pub fn upgrade(kube: &Kube, values: &[&str]) -> Result<()> {
 /// `helm uninstall`; the CRD and the clusters stay.
 pub fn uninstall(kube: &Kube) -> Result<()> {
     helm(kube, &["uninstall", RELEASE, "--wait", "--timeout=60s"]).map(drop)
+}
+
+/// Removes the release, its namespace and the CRD, where they exist.
+pub fn remove(kube: &Kube) -> Result<()> {
+    helm(
+        kube,
+        &[
+            "uninstall",
+            RELEASE,
+            "--ignore-not-found",
+            "--wait",
+            "--timeout=60s",
+        ],
+    )?;
+    for [kind, name] in [["crd", manifests::CRD_NAME], ["namespace", SYSTEM]] {
+        kube.kubectl(&["delete", kind, name, "--ignore-not-found", "--timeout=90s"])?;
+    }
+    Ok(())
 }
 
 pub fn test(kube: &Kube) -> Result<()> {
@@ -140,7 +158,7 @@ pub fn scale_operator(kube: &Kube, replicas: usize) -> Result<()> {
 pub fn wait_for_passes(kube: &Kube) -> Result<()> {
     let path =
         format!("/api/v1/namespaces/{SYSTEM}/services/quorate-operator-metrics:8080/proxy/metrics");
-    wait_until("the operator has made a pass", PASS_MAX, || {
+    wait::until("the operator has made a pass", PASS_MAX, || {
         let metrics = kube.kubectl(&["get", "--raw", &path]).unwrap_or_default();
         let passes = metrics
             .lines()

@@ -2,8 +2,9 @@
 
 use super::Kube;
 use crate::traces::{Before, processes_of};
-use crate::{down, up, wait_until};
+use crate::{down, up};
 use anyhow::{Result, ensure};
+use quorate_support::wait;
 use std::time::Duration;
 
 /// How long the kernel may take to kill what hung on the holder.
@@ -26,7 +27,7 @@ pub fn killed_holder(kube: &Kube) -> Result<()> {
         .kubectl(&["wait", "--for=condition=Ready", "pod/idle", "--timeout=60s"])?;
     let run = second.kube.run().clone();
     second.kill_holder()?;
-    wait_until(
+    wait::until(
         "all processes of the second run are dead",
         DEATH_MAX,
         || processes_of(&run.shown()).is_ok_and(|left| left.is_empty()),

@@ -106,7 +106,7 @@ impl Cluster {
         let seen = down.clone();
         let each = move |name: &str, pods: &Objects| lock(&seen).see(name, pods);
         Ok(Self {
-            kube: Kube::attach(kube.run())?,
+            kube: kube.clone(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             object: Follow::start(kube, &objects, Box::new(|_, _| {}))?,

@@ -5,8 +5,8 @@ use super::Kube;
 use super::cluster::{Cluster, condition, plain};
 use super::follow::text;
 use super::plugin::Plugin;
-use crate::wait_until;
 use anyhow::{Context, Result, ensure};
+use quorate_support::wait;
 use std::time::Duration;
 
 /// How long the operator may take to say it. Kubelet needs some of it to give an image up.
@@ -242,7 +242,7 @@ fn describe(cluster: &Cluster, event: &str) -> Result<String> {
         let events = said.split("\nEvents:").nth(1).unwrap_or_default();
         event.is_empty() || events.contains(event)
     };
-    wait_until(
+    wait::until(
         &format!("kubectl describe shows the event {event}"),
         SAID_MAX,
         || {

@@ -2,8 +2,8 @@
 
 use super::cluster::{self, Cluster, plain};
 use super::{Kube, chart, now, seconds_since, victims};
-use crate::wait_until;
 use anyhow::{Context, Result, ensure};
+use quorate_support::wait;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ fn wait_for(
 ) -> Result<()> {
     let get = ["get", "--namespace", NAMESPACE, "kvclusters"];
     let mut last = String::new();
-    wait_until(what, longest, || {
+    wait::until(what, longest, || {
         let Ok(list) = kube.json(&get) else {
             return false;
         };
@@ -116,7 +116,7 @@ fn measure(kube: &Kube) -> Result<()> {
     loop {
         let before = (writes(kube)?, victims::operator_usage(kube)?);
         let start = now();
-        wait_until("a minute is over", REST * 2, || now() - start >= REST)?;
+        wait::until("a minute is over", REST * 2, || now() - start >= REST)?;
         let seconds = seconds_since(start);
         let after = (writes(kube)?, victims::operator_usage(kube)?);
         let written: Vec<String> = before

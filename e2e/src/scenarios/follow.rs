@@ -4,8 +4,8 @@
 //! stream may lag behind; whoever waits here waits for a state, never for the absence of one.
 
 use super::Kube;
-use crate::wait_until;
 use anyhow::{Context, Result, bail};
+use quorate_support::wait;
 use serde_json::{Deserializer, Value};
 use std::collections::BTreeMap;
 use std::io::BufReader;
@@ -84,7 +84,7 @@ impl Follow {
         holds: impl Fn(&Objects) -> bool,
     ) -> Result<()> {
         let mut ended = false;
-        wait_until(what, longest, || {
+        wait::until(what, longest, || {
             let seen = lock(&self.seen);
             ended = seen.ended;
             ended || holds(&seen.objects)

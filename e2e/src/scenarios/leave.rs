@@ -3,8 +3,8 @@
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
-use crate::wait_until;
 use anyhow::{Context, Result, ensure};
+use quorate_support::wait;
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -81,7 +81,7 @@ pub fn delete_all(kube: &Kube) -> Result<()> {
     let there = objects(&cluster)?;
     delete(&cluster)?;
     let mut left = Vec::new();
-    wait_until("nothing of the cluster is left", GONE_MAX, || {
+    wait::until("nothing of the cluster is left", GONE_MAX, || {
         left = objects(&cluster).unwrap_or_else(|error| vec![format!("{error:#}")]);
         left.is_empty()
     })

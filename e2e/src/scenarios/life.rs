@@ -4,8 +4,8 @@ use super::cluster::{CONVERGED_MAX, Cluster, Pod, condition, plain};
 use super::follow::text;
 use super::load::{Allowed, UnderLoad};
 use super::{Kube, victims};
-use crate::{try_wait_until, wait_until};
 use anyhow::{Context, Result, bail, ensure};
+use quorate_support::wait;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -113,7 +113,7 @@ fn settings(cluster: &Cluster) -> Result<()> {
     };
     for pod in before.keys() {
         let what = format!("{pod} has the quota and has compacted");
-        wait_until(&what, CONVERGED_MAX, || {
+        wait::until(&what, CONVERGED_MAX, || {
             let metrics = cluster.metrics(pod).unwrap_or_default();
             metrics.lines().any(|line| line == wanted) && metrics.lines().any(is_compacted)
         })?;
@@ -171,7 +171,7 @@ fn drain(cluster: &Cluster) -> Result<()> {
     let before = cluster.pods();
     let mut left: BTreeSet<String> = before.keys().cloned().collect();
     let mut refused = 0_u32;
-    try_wait_until("all pods are evicted", CONVERGED_MAX, || {
+    wait::try_until("all pods are evicted", CONVERGED_MAX, || {
         for pod in before.keys() {
             if !left.contains(pod) {
                 continue;
@@ -223,7 +223,7 @@ pub fn grow(cluster: &Cluster, size: &str) -> Result<()> {
             && wanted["requests"]["storage"] == size)
     };
     // Between the old set and the new one there is none.
-    wait_until(
+    wait::until(
         "the volumes and their template have grown",
         CONVERGED_MAX,
         || grown().unwrap_or(false),
@@ -244,7 +244,7 @@ fn edit_template(cluster: &Cluster) -> Result<()> {
     let edit = r#"[{"op":"replace","path":"/spec/template/spec/terminationGracePeriodSeconds","value":7}]"#;
     let edit = format!("--patch={edit}");
     cluster.kubectl(&["patch", "statefulset", cluster.name(), "--type=json", &edit])?;
-    wait_until("the template is what it was", POD_MAX, || {
+    wait::until("the template is what it was", POD_MAX, || {
         template(cluster).is_ok_and(|now| now == before)
     })
     .map_err(|error| error.context(cluster.evidence()))?;

@@ -3,9 +3,9 @@
 
 use super::{Kube, in_namespace};
 use crate::image as image_of_this_tree;
-use crate::wait_until;
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::shell;
+use quorate_support::wait;
 use std::time::Duration;
 
 pub const CRD_NAME: &str = "kvclusters.quorate.dev";
@@ -27,7 +27,7 @@ pub fn install_crd(kube: &Kube) -> Result<()> {
     kube.kubectl(&args)?;
     // Not `kubectl wait`: it fails on an object that has no conditions yet.
     let served = ["get", "--raw", "/apis/quorate.dev/v1alpha1"];
-    wait_until("the resource is served", SOON, || {
+    wait::until("the resource is served", SOON, || {
         kube.kubectl(&served)
             .is_ok_and(|list| list.contains("\"name\":\"kvclusters\""))
     })
@@ -180,14 +180,14 @@ pub fn volumes(kube: &Kube) -> Result<()> {
 
         let grow = r#"--patch={"spec":{"resources":{"requests":{"storage":"2Gi"}}}}"#;
         kube.kubectl(&["patch", "--namespace", namespace, "pvc", "data", grow])?;
-        wait_until("the claim has grown", SOON, || {
+        wait::until("the claim has grown", SOON, || {
             kube.json(&get)
                 .is_ok_and(|claim| claim["status"]["capacity"]["storage"] == "2Gi")
         })?;
         in_member(kube, namespace, &["put", "a", "c"])?;
 
         kube.kubectl(&["delete", "--namespace", namespace, "pod/member", "pvc/data"])?;
-        wait_until("the volume is gone", SOON, || {
+        wait::until("the volume is gone", SOON, || {
             let found = kube.kubectl(&["get", "pv", "--ignore-not-found", &volume]);
             found.is_ok_and(|text| text.is_empty()) && !folder.exists()
         })

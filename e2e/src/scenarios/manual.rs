@@ -7,9 +7,9 @@
 use super::chart::create_namespace;
 use super::cluster::plain;
 use super::{Kube, now, seconds_since};
-use crate::wait_until;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
+use quorate_support::wait;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -179,7 +179,7 @@ fn follow_readme(kube: &Kube) -> Result<()> {
             return Ok(());
         }
         if !forwarded.is_empty() {
-            return wait_until("it succeeds", FORWARDED_MAX, || run(here(step)).is_ok());
+            return wait::until("it succeeds", FORWARDED_MAX, || run(here(step)).is_ok());
         }
         let said = run(here(step))?;
         ensure!(!said.contains("Warning"), "it warns: {said}");

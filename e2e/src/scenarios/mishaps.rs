@@ -6,8 +6,8 @@ use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
 use super::follow::text;
 use super::life::delete_with_claim;
 use super::load::{Allowed, UnderLoad};
-use crate::wait_until;
 use anyhow::{Result, ensure};
+use quorate_support::wait;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ fn unlabel(cluster: &Cluster) -> Result<()> {
     cluster.kubectl(&["label", "pvc", "--all", &off])?;
     cluster.kubectl(&["label", "pod", &cluster.pod(1), &off])?;
     let selector = format!("--selector={LABEL}={}", cluster.name());
-    wait_until("the labels are back", CONVERGED_MAX, || {
+    wait::until("the labels are back", CONVERGED_MAX, || {
         let found = cluster.kubectl(&["get", "pods,pvc", &selector, "--output=name"]);
         found.is_ok_and(|names| names.lines().count() == 6)
     })

@@ -1,6 +1,7 @@
 //! `cargo xtask kube test`: a run of its own, the image of this tree, and scenarios by name, one
 //! file per subject. Each prints how long it took; the run is gone afterwards, whatever happened.
 
+mod catalog;
 mod cel;
 mod cel_cases;
 mod chaos;
@@ -35,8 +36,10 @@ use crate::run::Run;
 use crate::traces::Before;
 use crate::{image, up};
 use anyhow::{Context, Result, bail};
+use catalog::{Needs, PORTABLE, SCENARIOS, Scenario};
 use clap::Args;
 use quorate_support::shell;
+use quorate_support::wait::now;
 use std::path::Path;
 use std::time::Instant;
 
@@ -58,227 +61,32 @@ pub struct Options {
     /// Three members of this `quorate` program are the store behind the API server.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "on")]
     store: Option<std::path::PathBuf>,
+    /// Run the scenarios that CI runs for this rotation number.
+    #[arg(long, value_name = "N", conflicts_with_all = ["only", "long"])]
+    rotation: Option<usize>,
+    /// Use this disposable cluster, such as one from kind. Only some scenarios run there. Load the
+    /// archive from `cargo xtask image` into its nodes first.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["on", "store", "long", "rotation", "profile"])]
+    kubeconfig: Option<std::path::PathBuf>,
     /// List the scenarios.
     #[arg(long)]
     list: bool,
 }
 
-/// One thing that must be true on a real Kubernetes.
-struct Scenario {
-    name: &'static str,
-    shows: &'static str,
-    needs: Needs,
-    run: fn(&Kube) -> Result<()>,
-}
-
-/// What must be there before a scenario can begin.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Needs {
-    Node,
-    Image,
-    /// The operator, installed by its chart.
-    Operator,
-}
-
-/// In the order in which they run: what everything else rests on comes first.
-const SCENARIOS: &[Scenario] = &[
-    Scenario {
-        name: "crd",
-        shows: "the API server accepts the CRD and offers the resource, its status and its scale",
-        needs: Needs::Node,
-        run: manifests::crd,
-    },
-    Scenario {
-        name: "examples",
-        shows: "the API server accepts every example of deploy/examples",
-        needs: Needs::Node,
-        run: manifests::examples,
-    },
-    Scenario {
-        name: "cel",
-        shows: "every CEL rule accepts what it should and refuses, with its message, what it should",
-        needs: Needs::Node,
-        run: cel::rules,
-    },
-    Scenario {
-        name: "ends",
-        shows: "a second run beside this one, its holder killed, takes all of its processes along",
-        needs: Needs::Node,
-        run: cleanup::killed_holder,
-    },
-    Scenario {
-        name: "image",
-        shows: "the image runs as non-root on a read-only root in a namespace that enforces it",
-        needs: Needs::Image,
-        run: manifests::image,
-    },
-    Scenario {
-        name: "volumes",
-        shows: "the test cluster's volumes are writable without root, grow online, and go with their claim",
-        needs: Needs::Image,
-        run: manifests::volumes,
-    },
-    Scenario {
-        name: "install",
-        shows: "the chart installs under restricted pod security, and the example becomes a cluster",
-        needs: Needs::Operator,
-        run: install::first_cluster,
-    },
-    Scenario {
-        name: "scale",
-        shows: "scaling 3, 5, 3, 1, 3 under writes loses nothing and disturbs one voter at a time",
-        needs: Needs::Operator,
-        run: life::scale,
-    },
-    Scenario {
-        name: "harm",
-        shows: "pods, a claim, the leader's process are taken away, all is evicted; nothing is lost",
-        needs: Needs::Operator,
-        run: life::harm,
-    },
-    Scenario {
-        name: "changes",
-        shows: "an update ends with the leader, edits by hand are set back, a cluster sleeps and wakes",
-        needs: Needs::Operator,
-        run: life::changes,
-    },
-    Scenario {
-        name: "manual",
-        shows: "the README's commands lead to a write, and the API server accepts those of the manual",
-        needs: Needs::Operator,
-        run: manual::commands,
-    },
-    Scenario {
-        name: "tls",
-        shows: "no port in the clear, strangers refused with a reason, certificates change under writes",
-        needs: Needs::Operator,
-        run: tls::encrypted,
-    },
-    Scenario {
-        name: "users",
-        shows: "the example with users lets each do what it declares, and follows spec and Secrets",
-        needs: Needs::Operator,
-        run: users::declared,
-    },
-    Scenario {
-        name: "plugin",
-        shows: "every verb of kubectl quorate works through TLS, and client Secrets follow the spec",
-        needs: Needs::Operator,
-        run: plugin::verbs,
-    },
-    Scenario {
-        name: "recover",
-        shows: "two claims of three destroyed: said, never mended by itself, recovered on a word",
-        needs: Needs::Operator,
-        run: recover::lost_quorum,
-    },
-    Scenario {
-        name: "production",
-        shows: "the example for production becomes five members with everything on, and mends itself",
-        needs: Needs::Operator,
-        run: production::example,
-    },
-    Scenario {
-        name: "retain",
-        shows: "volumes of a deleted cluster stay, and a new one takes them over by the command it prints",
-        needs: Needs::Operator,
-        run: leave::retain,
-    },
-    Scenario {
-        name: "leave",
-        shows: "a cluster deleted with its volumes leaves nothing behind",
-        needs: Needs::Operator,
-        run: leave::delete_all,
-    },
-    Scenario {
-        name: "upgrade",
-        shows: "helm upgrade, uninstall and install restart no member, also after kubectl apply",
-        needs: Needs::Operator,
-        run: upgrade::helm,
-    },
-    Scenario {
-        name: "kills",
-        shows: "the operator killed at random moments comes to the same end states",
-        needs: Needs::Operator,
-        run: chaos::few_kills,
-    },
-];
-
-/// What takes too long for every change: `--long`, or by its name.
-const LONG: &[Scenario] = &[
-    Scenario {
-        name: "tells",
-        shows: "kubectl alone says what is wrong and what to do, in six situations",
-        needs: Needs::Operator,
-        run: diagnostics::everything,
-    },
-    Scenario {
-        name: "mishaps",
-        shows: "labels taken off, an object refused, all claims deleted: no member and no write is lost",
-        needs: Needs::Operator,
-        run: mishaps::by_hand,
-    },
-    Scenario {
-        name: "blind",
-        shows: "an operator that may not read Secrets says that it sees nothing, and not that all is lost",
-        needs: Needs::Operator,
-        run: mishaps::blind,
-    },
-    Scenario {
-        name: "switch",
-        shows: "client TLS is switched on and off under writes, and no client is cut off",
-        needs: Needs::Operator,
-        run: switch::client_tls,
-    },
-    Scenario {
-        name: "two",
-        shows: "two operators at once, without a Lease, make one history and no ghost member",
-        needs: Needs::Operator,
-        run: chaos::two_operators,
-    },
-    Scenario {
-        name: "hundred",
-        shows: "the operator killed at a hundred random moments comes to the same end states",
-        needs: Needs::Operator,
-        run: chaos::many_kills,
-    },
-    Scenario {
-        name: "fleet",
-        shows: "35 clusters at rest cost little, and one that is never ready delays no other",
-        needs: Needs::Operator,
-        run: fleet::at_rest,
-    },
-    Scenario {
-        name: "full",
-        shows: "members on full volumes start, serve, and go on when the volumes grow; nothing is lost",
-        needs: Needs::Operator,
-        run: full::volumes,
-    },
-    Scenario {
-        name: "store",
-        shows: "a Kubernetes on Quorate runs 200 pods and lists 20,000 objects while members fail",
-        needs: Needs::Node,
-        run: store::under_kubernetes,
-    },
-    Scenario {
-        name: "objects",
-        shows: "every object of a Kubernetes on Quorate is shown by a member as kubectl shows it",
-        needs: Needs::Node,
-        run: |kube| store::on_quorate(kube, objects::are_shown_as_kubectl_does),
-    },
-];
-
 /// Runs the scenarios, all of them, and fails in the end if one has.
 pub fn test(options: &Options) -> Result<()> {
     let chosen = choose(options);
     if options.list || chosen.is_empty() {
-        for scenario in SCENARIOS.iter().chain(LONG) {
+        for scenario in catalog::all() {
             println!("{:<10} {}", scenario.name, scenario.shows);
         }
         if chosen.is_empty() {
             bail!("no scenario's name contains {:?}", options.only);
         }
         return Ok(());
+    }
+    if let Some(kubeconfig) = &options.kubeconfig {
+        return test_external(&Kube::external(kubeconfig)?, &chosen);
     }
     let mut images = Vec::new();
     if chosen.iter().any(|scenario| scenario.needs != Needs::Node) {
@@ -309,22 +117,48 @@ pub fn test(options: &Options) -> Result<()> {
     result.and(ended).and(before.compare(&run))
 }
 
-/// The scenarios that are meant; one that takes long only when it is asked for.
+/// Runs portable scenarios on the caller's cluster, and removes what they have installed.
+fn test_external(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
+    if let Some(scenario) = chosen.iter().find(|it| !PORTABLE.contains(&it.name)) {
+        bail!(
+            "the scenario {} needs access to the node. With --kubeconfig, choose from {}",
+            scenario.name,
+            PORTABLE.join(", ")
+        );
+    }
+    let namespaces = [chart::SYSTEM, "crd", "examples", "cel", "image", "first"];
+    let namespaces = namespaces.map(|name| ["namespace", name]);
+    for [kind, name] in [["crd", manifests::CRD_NAME]].into_iter().chain(namespaces) {
+        if !kube
+            .kubectl(&["get", kind, name, "--ignore-not-found"])?
+            .is_empty()
+        {
+            bail!(
+                "this cluster already has the {kind} {name}, which the scenarios would delete. Use \
+                 an empty cluster"
+            );
+        }
+    }
+    let result = run_all(kube, chosen);
+    let removed = chart::remove(kube);
+    result.and(removed)
+}
+
+/// Selects the scenarios. A long one runs only with `--long`, by name, or in its rotation.
 fn choose(options: &Options) -> Vec<&'static Scenario> {
-    let named = |scenario: &Scenario| {
-        let mut parts = options.only.split(',');
-        parts.any(|part| scenario.name.contains(part))
+    let is_chosen = |scenario: &&Scenario| {
+        if let Some(rotation) = options.rotation {
+            catalog::is_in_rotation(scenario, rotation)
+        } else if !options.only.is_empty() {
+            let mut parts = options.only.split(',');
+            parts.any(|part| scenario.name.contains(part))
+        } else if options.kubeconfig.is_some() {
+            PORTABLE.contains(&scenario.name)
+        } else {
+            options.long || SCENARIOS.iter().any(|short| short.name == scenario.name)
+        }
     };
-    let mut chosen: Vec<&Scenario> = SCENARIOS
-        .iter()
-        .filter(|scenario| named(scenario))
-        .collect();
-    let wanted = |scenario: &&Scenario| match options.only.is_empty() {
-        true => options.long,
-        false => named(scenario),
-    };
-    chosen.extend(LONG.iter().filter(wanted));
-    chosen
+    catalog::all().filter(is_chosen).collect()
 }
 
 fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
@@ -360,12 +194,6 @@ fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
     }
     println!("kube test: {} scenarios passed", chosen.len());
     Ok(())
-}
-
-/// The clock of scenarios: deadlines for real processes, and measurements for people.
-fn now() -> Instant {
-    #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-    Instant::now()
 }
 
 fn seconds_since(start: Instant) -> f64 {

@@ -4,11 +4,11 @@ use super::Kube;
 use super::follow::text;
 use super::writer::ask;
 use crate::processes::MEMBERS;
-use crate::{try_wait_until, wait_until};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_support::shell;
+use quorate_support::wait;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
     kube.apply(&shell::read(&shell::root().join("deploy/crds.yaml"))?)?;
     kube.apply(MORE)?;
     let example = shell::read(&shell::root().join("deploy/examples/kubernetes.yaml"))?;
-    wait_until("the resource is served", SETTLED_MAX, || {
+    wait::until("the resource is served", SETTLED_MAX, || {
         kube.apply(&example).is_ok()
     })?;
     kube.kubectl(&[
@@ -34,7 +34,7 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
     ])?;
     // Leases change every few seconds, so an object may need another look.
     let (mut equal, mut left) = (BTreeMap::new(), Vec::new());
-    let settled = try_wait_until("each is seen at the same version", SETTLED_MAX, || {
+    let settled = wait::try_until("each is seen at the same version", SETTLED_MAX, || {
         let stored = stored(kube)?;
         let served = served(kube)?;
         left.clear();

@@ -3,9 +3,10 @@
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster};
-use crate::{image, wait_until};
+use crate::image;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
+use quorate_support::wait;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -132,7 +133,7 @@ fn client_secrets(cluster: &Cluster, plugin: &Plugin<'_>) -> Result<()> {
         "the copies differ"
     );
     cluster.patch(r#"{"spec":{"clientSecrets":[{"name":"virtual","format":"VCluster"}]}}"#)?;
-    wait_until("the copies follow the spec", CONVERGED_MAX, || {
+    wait::until("the copies follow the spec", CONVERGED_MAX, || {
         data("hosted").is_err()
             && data("edge-apiserver-etcd-client").is_err()
             && data("virtual").is_ok()

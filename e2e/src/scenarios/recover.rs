@@ -6,8 +6,9 @@ use super::life::delete_pod;
 use super::plugin::Plugin;
 use super::writer::Writer;
 use super::{Kube, now, seconds_since};
-use crate::{poll, wait_until};
+use crate::poll;
 use anyhow::{Context, Result, bail, ensure};
+use quorate_support::wait;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
@@ -30,7 +31,7 @@ pub fn lost_quorum(kube: &Kube) -> Result<()> {
     let cluster = Cluster::create(kube, "recover", &plain("recover", 3, &more))?;
     cluster.wait_converged(3)?;
     let mut writer = Writer::start(kube, cluster.client_address()?)?;
-    wait_until("writes are acknowledged", STEP_MAX, || {
+    wait::until("writes are acknowledged", STEP_MAX, || {
         writer.figures().acknowledged >= WRITES
     })?;
     writer.stop();
@@ -145,7 +146,7 @@ struct OldDirectory {
 impl OldDirectory {
     fn copy(kube: &Kube, cluster: &Cluster, slot: usize) -> Result<Self> {
         let old = Self {
-            kube: Kube::attach(kube.run())?,
+            kube: kube.clone(),
             slot,
             copy: kube.run().join("old-directory"),
         };
@@ -171,7 +172,7 @@ impl OldDirectory {
         copy_dir(&self.copy, &place)?;
         delete_pod(cluster, &pod)?;
         let mut log = String::new();
-        wait_until("the old directory is fenced", STEP_MAX, || {
+        wait::until("the old directory is fenced", STEP_MAX, || {
             log = cluster.kubectl(&["logs", &pod]).unwrap_or_default();
             log.contains("is of an epoch that has ended")
         })

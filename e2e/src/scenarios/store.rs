@@ -4,8 +4,9 @@ use super::victims::kill_store;
 use super::writer::ask;
 use super::{Kube, now, seconds_since};
 use crate::processes::{MEMBERS, PLAIN_API_PORT};
-use crate::{image, try_wait_until, up, wait_until};
+use crate::{image, up};
 use anyhow::{Context, Result, anyhow, ensure};
+use quorate_support::wait;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -83,11 +84,11 @@ fn pods(kube: &Kube) -> Result<()> {
         });
         let before = phases(kube)?.len();
         kube.apply(&deployment.to_string())?;
-        wait_until("pods come or go", STEP_MAX, || {
+        wait::until("pods come or go", STEP_MAX, || {
             phases(kube).is_ok_and(|phases| phases.len() != before)
         })?;
         fault(kube).context(what)?;
-        wait_until(&format!("{replicas} pods run"), STEP_MAX, || {
+        wait::until(&format!("{replicas} pods run"), STEP_MAX, || {
             std::thread::sleep(Duration::from_secs(2)); // poll interval
             phases(kube).is_ok_and(|phases| phases == vec!["Running"; replicas])
         })?;
@@ -130,7 +131,7 @@ fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
 /// Waits until all three serve, and returns which of them leads.
 fn leader(kube: &Kube) -> Result<usize> {
     let mut leader = None;
-    wait_until("all members are ready, and one leads", STEP_MAX, || {
+    wait::until("all members are ready, and one leads", STEP_MAX, || {
         let is_ready = |port| page(kube, port, "/readyz").is_ok_and(|(status, _)| status == 200);
         let leads = |port| metric(kube, port, "etcd_server_is_leader").is_ok_and(|it| it == "1");
         leader = MEMBERS.iter().position(|(_, port)| leads(*port));
@@ -159,7 +160,7 @@ fn replace_member(kube: &Kube) -> Result<()> {
         &["member", "add", "--voter", &url],
     ] {
         let mut answer = Ok(String::new());
-        let waited = wait_until("it is accepted", Duration::from_secs(30), || {
+        let waited = wait::until("it is accepted", Duration::from_secs(30), || {
             answer = quorate(kube, through, change);
             answer.is_ok()
         });
@@ -197,7 +198,7 @@ fn write_maps(writer: usize) -> Result<()> {
     let mut connection = None;
     for n in (writer..MAPS).step_by(WRITERS) {
         let map = json!({"metadata": {"name": format!("map-{n}")}, "data": {"a": "b".repeat(200)}});
-        try_wait_until("a ConfigMap is made", STEP_MAX, || {
+        wait::try_until("a ConfigMap is made", STEP_MAX, || {
             let Ok((status, text)) = ask(&mut connection, to, "POST", MAPS_PATH, &map.to_string())
             else {
                 connection = None;
@@ -255,7 +256,7 @@ fn compacted(kube: &Kube) -> Result<()> {
         Ok(metric(kube, MEMBERS[0].1, &name)?.parse()?)
     };
     let written = revision("current")?;
-    try_wait_until("the API server has compacted", STEP_MAX, || {
+    wait::try_until("the API server has compacted", STEP_MAX, || {
         Ok(revision("compact")? >= written)
     })?;
     println!("  compacted beyond revision {written}");

@@ -9,8 +9,9 @@ use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::follow::{lock, text};
 use super::{Kube, now, seconds_since};
 use crate::image;
-use crate::{poll, wait_until};
+use crate::poll;
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use quorate_support::wait;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
 };
@@ -151,7 +152,7 @@ fn logged(cluster: &Cluster, slot: usize, port: &str, kind: &str) -> Result<()> 
     let pod = cluster.pod(slot);
     let has = |line: &str, key: &str, value: &str| line.contains(&format!("\"{key}\":\"{value}\""));
     let mut log = String::new();
-    wait_until("the refusal is in the log", LOGGED_MAX, || {
+    wait::until("the refusal is in the log", LOGGED_MAX, || {
         log = cluster
             .kubectl(&["logs", &pod, "--tail=200"])
             .unwrap_or_default();
@@ -364,7 +365,7 @@ impl Writer {
         let to = cluster.client_address()?;
         let (stop, seen): (Arc<AtomicBool>, Arc<Mutex<Seen>>) = Default::default();
         let (stopped, shared) = (stop.clone(), seen.clone());
-        let (writing, inside) = (client.clone(), Kube::attach(kube.run())?);
+        let (writing, inside) = (client.clone(), kube.clone());
         let (mine, namespace) = (folder.to_owned(), cluster.namespace().to_owned());
         let secret = credentials(cluster);
         // As kubectl shows them now.
@@ -400,7 +401,7 @@ impl Writer {
             client,
             to,
             folder: folder.to_owned(),
-            kube: Kube::attach(kube.run())?,
+            kube: kube.clone(),
         })
     }
 

@@ -3,9 +3,9 @@
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::tls::{Client, Files};
-use crate::wait_until;
 use anyhow::{Result, ensure};
 use quorate_support::shell;
+use quorate_support::wait;
 
 const NAMESPACE: &str = "users";
 
@@ -42,7 +42,7 @@ pub fn declared(kube: &Kube) -> Result<()> {
     cluster.wait_converged(3)?;
     is_refused("get orders/1 --user=reports:first", "authentication failed")?;
     is_refused("del orders/1 --user=reports:second", "permission denied")?;
-    wait_until("an event tells of both", CONVERGED_MAX, || {
+    wait::until("an event tells of both", CONVERGED_MAX, || {
         let events = cluster.kubectl(&["get", "events", "--field-selector=reason=AuthChanged"]);
         let changes = ["set the password of reports", "revoke role root from"];
         events.is_ok_and(|events| changes.iter().all(|change| events.contains(change)))

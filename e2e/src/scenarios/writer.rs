@@ -80,7 +80,7 @@ impl Writer {
     /// Begins to write to this address of the run's network, which must speak HTTP.
     pub fn start(kube: &Kube, address: SocketAddr) -> Result<Self> {
         let mut writer = Self {
-            kube: Kube::attach(kube.run())?,
+            kube: kube.clone(),
             address,
             stop: Arc::default(),
             shared: Arc::new(Mutex::new(Shared {

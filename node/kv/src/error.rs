@@ -68,14 +68,6 @@ pub enum Error {
     Unreadable(String),
 }
 
-impl Error {
-    /// Whether every member refuses alike: the client may be told, and should not try another
-    /// member.
-    pub fn is_deterministic(&self) -> bool {
-        !matches!(self, Self::Unreadable(_))
-    }
-}
-
 impl From<AuthError> for Error {
     fn from(error: AuthError) -> Self {
         Self::Auth(error)

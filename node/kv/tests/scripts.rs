@@ -692,7 +692,6 @@ fn every_refusal_reads_as_a_sentence_without_a_full_stop() {
         let text = error.to_string();
         assert!(!text.is_empty() && !text.ends_with('.'), "{text}");
     }
-    assert!(kv::Error::KeyNotFound.is_deterministic());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! What a member keeps on disk: identity, write-ahead log, revision log.
 //!
-//! Everything goes through [`quorate_base::env::Disk`]. Must not know: the network, what commands mean.
+//! Everything goes through [`quorate_base::env::Disk`]. Must not know: the network, what commands
+//! mean.
 //! The bytes are described in `docs/on-disk-format.md`.
 #![allow(missing_docs)]
 

@@ -2,8 +2,8 @@
 
 use super::control;
 use super::load::{ETCD, QUORATE, Stage, Trial, above};
-use crate::cluster::Cluster;
 use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::Cluster;
 use quorate_support::shell;
 use serde_json::Value;
 use std::process::{Command, Stdio};

@@ -1,7 +1,7 @@
 //! Runs a load of `tools/src/load.go` against a cluster, and measures the members meanwhile.
 
-use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail, ensure};
+use quorate_support::cluster::{Cluster, Server};
 use quorate_support::etcd::Tools;
 use std::io::{BufRead, BufReader};
 use std::path::Path;

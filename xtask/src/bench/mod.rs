@@ -8,10 +8,10 @@ mod backup;
 mod load;
 mod trials;
 
-use crate::cluster;
-use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use quorate_support::cluster;
+use quorate_support::cluster::{Cluster, Server};
 use quorate_support::{etcd, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -286,7 +286,7 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
 }
 
 /// The slot of the member that leads.
-fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<u16> {
+fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
     for slot in 0..3 {
         let text = control(
             etcdctl,
@@ -304,7 +304,7 @@ fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<u16> {
 }
 
 /// What etcd's control tool says about one member.
-fn control(etcdctl: &Path, cluster: &Cluster, slot: u16, args: &[&str]) -> Result<String> {
+fn control(etcdctl: &Path, cluster: &Cluster, slot: usize, args: &[&str]) -> Result<String> {
     let endpoint = cluster.endpoint(slot);
     let output = Command::new(etcdctl)
         .args(["--command-timeout=60s", "--endpoints", &endpoint])

@@ -59,6 +59,11 @@ fn chart() -> PathBuf {
     shell::root().join("charts/quorate-operator")
 }
 
+/// Installs helm, helm-unittest, kubectl and Prometheus if they are missing.
+pub fn install_tools() -> Result<()> {
+    tools::Tools::ready().map(drop)
+}
+
 /// Lints, tests and renders the chart, tests the alerts, and compares what is rendered.
 pub fn run(options: &Options) -> Result<()> {
     if options.inside {

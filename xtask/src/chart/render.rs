@@ -154,11 +154,11 @@ pub fn run(tools: &Tools, fix: bool) -> Result<()> {
     let folders = shell::files("deploy", "kustomization.yaml")?;
     for path in &folders {
         let folder = path.parent().context("a file lies in a folder")?;
-        let output = Command::new("kubectl")
+        let output = Command::new(&tools.kubectl)
             .arg("kustomize")
             .arg(folder)
             .output()
-            .context("cannot start kubectl: install Debian's kubernetes-client")?;
+            .context("cannot start kubectl")?;
         if !output.status.success() {
             bail!(
                 "kubectl kustomize {}:\n{}",

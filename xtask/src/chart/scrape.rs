@@ -2,16 +2,16 @@
 //! it: one that returns nothing is a panel that stays empty.
 //!
 //! `local` starts three members on loopback and needs nothing else. `live` does it where users do:
-//! with an operator and a cluster on the Kubernetes test cluster, in whose network this program starts
-//! itself again, as `inside`. Must not know: what the queries say.
+//! with an operator and a cluster on the Kubernetes test cluster, in whose network this program
+//! starts itself again, as `inside`. Must not know: what the queries say.
 
 use super::dashboards::{questions, reporter};
 use super::prometheus::{Prometheus, report};
 use super::tools::Tools;
-use crate::cluster::{self, Cluster};
 use crate::kube;
 use anyhow::{Context, Result, bail, ensure};
-use quorate_support::shell;
+use quorate_support::cluster::{self, Cluster};
+use quorate_support::{shell, wait};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -34,7 +34,7 @@ pub fn local(tools: &Tools) -> Result<()> {
     let dir = folder("scrape");
     let members = Cluster::start(&server, &dir.join("members"), BASE_PORT)?;
     let targets = (0..3).map(|slot| {
-        let address = format!("127.0.0.1:{}", members.client_port(slot));
+        let address = format!("127.0.0.1:{}", members.port(slot));
         (format!("demo-{slot}"), address)
     });
     let config = member_targets(targets);
@@ -48,8 +48,8 @@ pub fn local(tools: &Tools) -> Result<()> {
     report("members on loopback", questions.len(), &open)
 }
 
-/// Builds the image and does the rest `inside` a test cluster: the one that is named, or one that lasts as
-/// long as the check.
+/// Builds the image and does the rest `inside` a test cluster: the one that is named, or one that
+/// lasts as long as the check.
 pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     let image = shell::target().join("image/live.tar");
     let image = image.to_string_lossy();
@@ -65,8 +65,8 @@ pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     }
 }
 
-/// A cluster and an operator, in the network and with the credentials of a test cluster; all queries are
-/// asked.
+/// A cluster and an operator, in the network and with the credentials of a test cluster; all
+/// queries are asked.
 pub fn inside(tools: &Tools) -> Result<()> {
     let dir = folder("live");
     std::fs::create_dir_all(&dir)?;
@@ -107,13 +107,11 @@ fn install_crd() -> Result<()> {
     kubectl(&[&apply[..], &["--filename", "deploy/crds.yaml"]].concat())?;
     // Not `kubectl wait`: it fails on an object that has no conditions yet.
     let served = ["get", "--raw", "/apis/quorate.dev/v1alpha1"];
-    for _ in 0..60 {
-        if kubectl(&served).is_ok_and(|list| list.contains("\"name\":\"kvclusters\"")) {
-            return Ok(());
-        }
-        std::thread::sleep(Duration::from_secs(1)); // poll interval
-    }
-    bail!("the API server does not serve the resource of deploy/crds.yaml")
+    wait::until(
+        "the API server to serve KvClusters",
+        Duration::from_secs(60),
+        || kubectl(&served).is_ok_and(|list| list.contains("\"name\":\"kvclusters\"")),
+    )
 }
 
 fn folder(what: &str) -> PathBuf {
@@ -186,7 +184,8 @@ impl LiveCluster {
 
 impl Drop for LiveCluster {
     fn drop(&mut self) {
-        // While the operator is there to let it go. The test cluster may be somebody's: leave nothing.
+        // While the operator is there to let it go. The test cluster may be somebody's: leave
+        // nothing.
         let delete = ["delete", "-n", NAMESPACE, "kvc/demo", "--timeout=60s"];
         let deleted = kubectl(&delete);
         let namespace = ["delete", "namespace", NAMESPACE, "--wait=false"];

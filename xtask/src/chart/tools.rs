@@ -1,19 +1,20 @@
 //! The programs of other projects that the checks run: helm, helm-unittest, promtool, prometheus.
 //!
-//! Each is taken from the PATH or from the cache, and otherwise made once: Go programs from their
-//! modules, promtool and prometheus out of Debian's package without installing it. kubectl must be
-//! there (Debian: kubernetes-client). The first build takes about five minutes on two cores.
+//! Each comes from the cache or the PATH. A missing one is installed once: helm and kubectl from
+//! conda-forge if possible, Go programs from their modules, and Prometheus from Debian's package.
 
 use anyhow::{Context, Result, bail};
-use quorate_support::{go, shell};
+use quorate_support::{conda, go, packages, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const HELM_VERSION: &str = "4.2.0";
+const KUBECTL_VERSION: &str = "1.34.3";
 const UNITTEST_VERSION: &str = "1.1.2";
 
 pub struct Tools {
     helm: PathBuf,
+    pub kubectl: PathBuf,
     unittest: PathBuf,
     /// Tests and checks rules.
     pub promtool: PathBuf,
@@ -26,7 +27,7 @@ impl Tools {
     pub fn ready() -> Result<Self> {
         let cache = go::cache()?;
         std::fs::create_dir_all(cache.join("bin"))?;
-        let helm = match find("helm", &cache) {
+        let helm = match find_or_conda("helm", "kubernetes-helm", HELM_VERSION, &cache)? {
             Some(path) => path,
             None => build(
                 &cache,
@@ -35,6 +36,11 @@ impl Tools {
                 HELM_VERSION,
                 "./cmd/helm",
             )?,
+        };
+        let kubectl = find_or_conda("kubectl", "kubernetes-client", KUBECTL_VERSION, &cache)?;
+        let kubectl = match kubectl {
+            Some(path) => path,
+            None => packages::need("kubectl", "kubernetes-client").map(|()| "kubectl".into())?,
         };
         let unittest = match find("helm-unittest", &cache) {
             Some(path) => path,
@@ -52,6 +58,7 @@ impl Tools {
         };
         Ok(Self {
             helm,
+            kubectl,
             unittest,
             promtool,
             prometheus,
@@ -107,6 +114,18 @@ fn find(name: &str, cache: &Path) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
+fn find_or_conda(
+    name: &str,
+    package: &str,
+    version: &str,
+    cache: &Path,
+) -> Result<Option<PathBuf>> {
+    find(name, cache).map_or_else(
+        || conda::program(package, version, name),
+        |path| Ok(Some(path)),
+    )
+}
+
 /// Builds a Go program inside its downloaded module: `replace` lines of its own then hold, which
 /// `go install` refuses.
 fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -> Result<PathBuf> {
@@ -138,7 +157,8 @@ fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -
 fn unpack_prometheus(cache: &Path) -> Result<(PathBuf, PathBuf)> {
     let folder = cache.join("deb");
     std::fs::create_dir_all(&folder)?;
-    let script = "apt-get download -q prometheus >/dev/null && dpkg-deb -x prometheus_*.deb unpacked \
+    let script = "apt-get update -qq && apt-get download -q prometheus >/dev/null \
+                  && dpkg-deb -x prometheus_*.deb unpacked \
                   && cp unpacked/usr/bin/prometheus unpacked/usr/bin/promtool ../bin/";
     let status = Command::new("sh")
         .args(["-c", script])
@@ -148,7 +168,7 @@ fn unpack_prometheus(cache: &Path) -> Result<(PathBuf, PathBuf)> {
     if !status.success() {
         bail!(
             "promtool is missing and could not be taken from Debian's package `prometheus`: \
-             run `apt-get update`, or put prometheus and promtool on the PATH"
+             put prometheus and promtool on the PATH"
         );
     }
     let bin = cache.join("bin");

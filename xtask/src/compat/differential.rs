@@ -2,16 +2,18 @@
 //! gateway. Answers, revisions, codes and texts must be equal, and so must the events of a watch of
 //! all keys. Auth is on for half of them, and they come from root, from users, and from nobody.
 
-use super::gateway::Connection;
+use super::gateway::Gateway;
 use super::generated::{Generator, USERS};
-use crate::cluster::{self, Cluster, Server};
 use anyhow::{Context, Result, bail};
+use quorate_support::cluster::{self, Cluster, Server};
 use quorate_support::etcd;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Both clusters use these ports, one after the other, and so have the same IDs.
 const BASE_PORT: u16 = 26890;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const FLAGS: &[&str] = &[
     "--election-timeout=3000",
     "--bcrypt-cost=4",
@@ -72,8 +74,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 /// One server's side.
 struct Session {
-    endpoint: String,
-    connection: Connection,
+    gateway: Gateway,
     tokens: BTreeMap<&'static str, String>,
     /// Each request with its answer.
     record: Vec<(String, String)>,
@@ -81,16 +82,15 @@ struct Session {
 }
 
 fn play(endpoint: String, options: &Options) -> Result<Vec<(String, String)>> {
-    let mut all = Connection::open(&endpoint)?;
-    all.post(
-        "watch",
-        None,
-        &json!({"create_request": {"key": "AA==", "range_end": "AA==", "prev_kv": true}}),
-    )?;
+    let gateway = Gateway::new(endpoint);
+    let everything =
+        json!({"create_request": {"key": "AA==", "range_end": "AA==", "prev_kv": true}});
+    // This watch stays open for the whole run.
+    let timeout = REQUEST_TIMEOUT + Duration::from_millis(100) * u32::try_from(options.requests)?;
+    let mut all = gateway.post("watch", None, &everything, timeout)?;
     all.message()?;
     let mut session = Session {
-        connection: Connection::open(&endpoint)?,
-        endpoint,
+        gateway,
         tokens: BTreeMap::from([("forger", "abcdefghijklmnop.1".to_owned())]),
         record: Vec::new(),
         revision: 1,
@@ -182,21 +182,20 @@ impl Session {
         Ok(answers)
     }
 
-    fn exchange(&mut self, who: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
-        let (status, mut answers) = (
-            self.connection.post(path, self.tokens.get(who), body)?,
-            Vec::new(),
-        );
-        while let Some(answer) = self.connection.message()? {
+    fn exchange(&self, who: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
+        let token = self.tokens.get(who);
+        let mut response = self.gateway.post(path, token, body, REQUEST_TIMEOUT)?;
+        let mut answers = Vec::new();
+        while let Some(answer) = response.message()? {
             // After its creation a watch says all of the past at once, or that there is none.
             let is_last =
                 path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
             answers.push(answer);
             if is_last {
-                self.connection = Connection::open(&self.endpoint)?;
+                break;
             }
         }
-        Ok((status, answers.into()))
+        Ok((response.status, answers.into()))
     }
 }
 

@@ -1,80 +1,57 @@
-//! A client of the JSON gateway: just enough HTTP/1.1, with answers that are streams.
+//! A client of the JSON gateway. A response is a stream of JSON messages, one on each line.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
+use quorate_support::http;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 use std::time::Duration;
+use ureq::{Agent, BodyReader};
 
-pub struct Connection {
-    socket: BufReader<TcpStream>,
-    /// What remains of the answer's body; `None` while it comes in chunks.
-    left: Option<usize>,
+pub struct Gateway {
+    agent: Agent,
+    endpoint: String,
 }
 
-impl Connection {
-    pub fn open(endpoint: &str) -> Result<Self> {
-        let socket = TcpStream::connect(endpoint)?;
-        socket.set_read_timeout(Some(Duration::from_secs(30)))?;
-        Ok(Self {
-            socket: BufReader::new(socket),
-            left: Some(0),
+pub struct Response {
+    pub status: u16,
+    body: BufReader<BodyReader<'static>>,
+}
+
+impl Gateway {
+    pub fn new(endpoint: String) -> Self {
+        let agent = http::agent();
+        Self { agent, endpoint }
+    }
+
+    /// Sends a request. Reading the response fails once `timeout` has passed.
+    pub fn post(
+        &self,
+        path: &str,
+        token: Option<&String>,
+        body: &Value,
+        timeout: Duration,
+    ) -> Result<Response> {
+        let request = self
+            .agent
+            .post(format!("http://{}/v3/{path}", self.endpoint));
+        let mut request = request.config().timeout_global(Some(timeout)).build();
+        if let Some(token) = token {
+            request = request.header("Authorization", token);
+        }
+        let response = request.send(body.to_string())?;
+        Ok(Response {
+            status: response.status().as_u16(),
+            body: BufReader::new(response.into_body().into_reader()),
         })
     }
+}
 
-    /// Sends a request, and returns the status of the answer.
-    pub fn post(&mut self, path: &str, token: Option<&String>, body: &Value) -> Result<u16> {
-        let token = token
-            .map(|token| format!("Authorization: {token}\r\n"))
-            .unwrap_or_default();
-        let (body, head) = (
-            body.to_string(),
-            format!("POST /v3/{path} HTTP/1.1\r\nHost: localhost"),
-        );
-        let request = format!(
-            "{head}\r\n{token}Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        self.socket.get_mut().write_all(request.as_bytes())?;
-        let status = self
-            .line()?
-            .split(' ')
-            .nth(1)
-            .context("no status")?
-            .parse()?;
-        self.left = None;
-        while let Some((name, value)) = self.line()?.split_once(": ") {
-            if name.eq_ignore_ascii_case("content-length") {
-                self.left = Some(value.parse()?);
-            }
-        }
-        Ok(status)
-    }
-
-    /// The next message of the answer; `None` at its end.
+impl Response {
+    /// Returns the next message, or `None` at the end of the response.
     pub fn message(&mut self) -> Result<Option<Value>> {
-        let mut text = Vec::new();
-        while self.left != Some(0) && !text.ends_with(b"\n") {
-            let len = match self.left {
-                Some(len) => len,
-                None => usize::from_str_radix(&self.line()?, 16)?,
-            };
-            (&mut self.socket).take(len as u64).read_to_end(&mut text)?;
-            // The end of a chunk, or the trailers.
-            while self.left.is_none() && !self.line()?.is_empty() {}
-            self.left = (self.left.is_some() || len == 0).then_some(0);
-        }
-        Ok((!text.is_empty())
-            .then(|| serde_json::from_slice(&text))
-            .transpose()?)
-    }
-
-    fn line(&mut self) -> Result<String> {
-        let mut line = String::new();
-        ensure!(
-            self.socket.read_line(&mut line)? > 0,
-            "the connection has ended"
-        );
-        Ok(line.trim_end().to_owned())
+        let mut line = Vec::new();
+        self.body.read_until(b'\n', &mut line)?;
+        let message = (!line.is_empty()).then(|| serde_json::from_slice(&line));
+        Ok(message.transpose()?)
     }
 }

@@ -14,10 +14,10 @@ mod player;
 mod rest;
 mod script;
 
-use crate::cluster;
-use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, bail};
 use player::Player;
+use quorate_support::cluster;
+use quorate_support::cluster::{Cluster, Server};
 use quorate_support::{etcd, shell};
 use script::Step;
 use std::path::Path;
@@ -145,7 +145,7 @@ fn play_once(
                 player.wait_started(started)?;
             }
             Step::Kill(slot) => {
-                cluster.kill(*slot)?;
+                cluster.kill(*slot);
                 player.killed(cluster.endpoint(*slot))?;
             }
             Step::Settle => {

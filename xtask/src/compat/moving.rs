@@ -1,8 +1,8 @@
 //! Moving in from a real etcd: by `quorate migrate` while it is written, and by its snapshot.
 //! Afterwards etcdctl must read the same from both.
 
-use crate::cluster::{Cluster, Server};
 use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::{Cluster, Server};
 use quorate_support::shell;
 use std::io::{BufRead, BufReader};
 use std::path::Path;

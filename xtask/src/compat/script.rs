@@ -26,13 +26,13 @@ pub enum Step {
     /// Run etcdctl.
     Run(Command),
     /// From now on speak to this member.
-    Endpoint(u16),
+    Endpoint(usize),
     /// From now on speak to all members.
     All,
     /// Start the fourth member.
     Start,
     /// Kill a member.
-    Kill(u16),
+    Kill(usize),
     /// Wait until connections count.
     Settle,
     /// Up to here no connection may have counted.

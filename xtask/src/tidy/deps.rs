@@ -10,7 +10,32 @@ use std::path::Path;
 const MAY_USE: &[(&str, &[&str])] = &[
     ("quorate-raft", &[]),
     ("quorate-api", &[]),
-    ("quorate-node", &["quorate-raft", "quorate-api"]),
+    ("quorate-base", &["quorate-raft"]),
+    ("quorate-storage", &["quorate-raft", "quorate-base"]),
+    (
+        "quorate-kv",
+        &["quorate-raft", "quorate-base", "quorate-storage"],
+    ),
+    (
+        "quorate-member",
+        &[
+            "quorate-raft",
+            "quorate-api",
+            "quorate-base",
+            "quorate-storage",
+            "quorate-kv",
+        ],
+    ),
+    (
+        "quorate-node",
+        &[
+            "quorate-api",
+            "quorate-base",
+            "quorate-storage",
+            "quorate-kv",
+            "quorate-member",
+        ],
+    ),
     ("quorate-operator", &["quorate-api"]),
     (
         "quorate",
@@ -18,7 +43,15 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     (
         "quorate-sim",
-        &["quorate-raft", "quorate-node", "quorate-operator"],
+        &[
+            "quorate-raft",
+            "quorate-base",
+            "quorate-storage",
+            "quorate-kv",
+            "quorate-member",
+            "quorate-node",
+            "quorate-operator",
+        ],
     ),
     ("quorate-support", &[]),
     ("e2e", &["quorate-support"]),
@@ -26,25 +59,13 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("workspace-hack", &[]),
 ];
 
-/// Folder or file, words that must not be in it, and the way out.
+/// Rules inside a crate, which Cargo cannot enforce: a directory or file, the words that must not
+/// be in it, and the remedy.
 const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
-    (
-        "node/src/server",
-        &[
-            "crate::member",
-            "crate::storage",
-            "crate::transport",
-            "quorate_raft",
-        ],
-        "server reads bytes, calls the service and writes bytes: put what a request means there",
-    ),
     (
         "node/src/service",
         &[
             "crate::server",
-            "crate::storage",
-            "crate::transport",
-            "quorate_raft",
             "quorate_api",
             "tonic::",
             "prost::",
@@ -66,67 +87,27 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "node/member/src/core",
         &[
             "std::thread",
-            "std::sync::mpsc",
             "std::sync::atomic",
-            "parking_lot",
             "tokio",
             "Instant",
             "SystemTime",
             "std::fs",
             "std::io",
             "std::net",
-            "http",
-            "crate::env",
+            "quorate_base::env",
+            "quorate_storage",
             "crate::metrics",
-            "crate::storage::wal",
-            "crate::storage::revision_log",
             "crate::tls",
             "crate::transport",
-            "crate::member::driver",
-            "crate::member::handle",
-            "crate::member::life",
+            "crate::driver",
+            "crate::handle",
+            "crate::lifecycle",
         ],
-        "a core is a function: the driver tells it the time, and carries out its effects",
-    ),
-    (
-        "node/member/src/driver",
-        &["crate::member::handle", "crate::member::life"],
-        "the driver runs a member that is there; who made it lies above: move what both need down",
-    ),
-    (
-        "node/member/src",
-        &[
-            "crate::server",
-            "crate::service",
-            "hyper",
-            "http::",
-            "tonic::",
-            "axum",
-        ],
-        "a member is asked through its handle, and knows no wire but that of its peers",
-    ),
-    (
-        "node/member/src/auto_compaction",
-        &[
-            "crate::storage",
-            "crate::server",
-            "crate::service",
-            "crate::transport",
-            "quorate_raft",
-            "SystemTime",
-        ],
-        "auto_compaction proposes like any client: member::Handle and plain values of kv",
+        "the driver gives the core the time, and carries out its effects",
     ),
     (
         "node/kv/src",
         &[
-            "crate::member",
-            "crate::server",
-            "crate::service",
-            "crate::transport",
-            "tokio",
-            "tonic",
-            "http::",
             "std::thread",
             "env::threads",
             "Clock",
@@ -136,42 +117,6 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
             "std::net",
         ],
         "kv is the deterministic state machine: time and IDs arrive in the command",
-    ),
-    (
-        "node/storage/src",
-        &[
-            "crate::kv",
-            "crate::member",
-            "crate::server",
-            "crate::service",
-            "crate::transport",
-            "tonic",
-            "tokio",
-        ],
-        "storage knows files through env::Disk and nothing above it",
-    ),
-    (
-        "node/member/src/transport",
-        &[
-            "crate::kv",
-            "crate::member",
-            "crate::server",
-            "crate::service",
-            "crate::storage::wal",
-            "crate::storage::revision_log",
-        ],
-        "transport moves frames; of storage it knows the life of a peer, a plain value",
-    ),
-    (
-        "node/member/src/tls",
-        &[
-            "crate::member",
-            "crate::server",
-            "crate::service",
-            "crate::transport",
-            "tokio",
-        ],
-        "tls holds certificates and decides who is let in; it knows no connection",
     ),
     (
         "operator/src/certificates",
@@ -197,14 +142,14 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
     ),
     (
         "cli/src/commands",
-        &["quorate_raft"],
-        "commands speak to a server through the API",
+        &["crate::args"],
+        "the argument tree imports every command: shared options are in crate::options",
     ),
 ];
 
-/// What only `node/base/src/env` may name, so that the simulator can stand in for it. `server` is not
-/// simulated, and has its own.
-const BEHIND_DOORS: &[&str] = &[
+/// Only `node/base/src/env` may name these, so that the simulator can stand in for it. `server` is
+/// not simulated, and has its own.
+const ONLY_IN_ENV: &[&str] = &[
     "thread::spawn",
     "thread::Builder",
     "thread::sleep",
@@ -237,8 +182,8 @@ const OPERATOR: &[&str] = &[
     "sim",
 ];
 
-/// Packages that `Cargo.lock` may hold at most; rises only with a reason in the commit.
-const LOCKED_PACKAGES_MAX: usize = 400;
+/// The most third-party packages in `Cargo.lock`. A commit that raises it gives the reason.
+const LOCKED_PACKAGES_MAX: usize = 391;
 
 /// `raft` must not be able to reach a clock, a disk, a socket or hash order.
 pub fn raft_is_pure() -> Result<Vec<Finding>> {
@@ -280,12 +225,17 @@ pub fn raft_is_pure() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
+/// Returns the members of the workspace, as `cargo metadata` describes them.
+pub fn packages() -> Result<Vec<Value>> {
+    let text = shell::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
+    let mut metadata: Value = serde_json::from_str(&text).context("cargo metadata is not JSON")?;
+    Ok(serde_json::from_value(metadata["packages"].take())?)
+}
+
 /// Compares [`MAY_USE`] with `cargo metadata`.
 pub fn crates_follow_the_table() -> Result<Vec<Finding>> {
-    let text = shell::output("cargo", &["metadata", "--no-deps", "--format-version=1"])?;
-    let metadata: Value = serde_json::from_str(&text).context("cargo metadata is not JSON")?;
     let mut found = Vec::new();
-    for package in metadata["packages"].as_array().into_iter().flatten() {
+    for package in packages()? {
         let from = package["name"].as_str().unwrap_or_default();
         let Some((_, allowed)) = MAY_USE.iter().find(|(name, _)| *name == from) else {
             found.push(format!(
@@ -321,15 +271,15 @@ pub fn modules_follow_the_table() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Looks for [`BEHIND_DOORS`].
-pub fn node_uses_its_doors() -> Result<Vec<Finding>> {
+/// Looks for [`ONLY_IN_ENV`].
+pub fn node_uses_env() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
-    for path in shell::files("node/src", ".rs")? {
+    for path in shell::files("node", ".rs")? {
         let shown = shell::shown(&path);
-        let inside = shown.trim_start_matches("node/src/");
-        if !is_test_file(&path) && !inside.starts_with("env/") && !inside.starts_with("server/") {
-            let way_out = "threads, locks and connections are those of crate::env";
-            found.extend(named(&path, BEHIND_DOORS, way_out)?);
+        let exempt = ["node/base/src/env/", "node/src/server/", "node/examples/"];
+        if !is_test_file(&path) && !exempt.iter().any(|prefix| shown.starts_with(prefix)) {
+            let way_out = "use the threads, locks and connections of quorate_base::env";
+            found.extend(named(&path, ONLY_IN_ENV, way_out)?);
         }
     }
     Ok(found)
@@ -363,7 +313,7 @@ pub fn operator_has_no_circle() -> Result<Vec<Finding>> {
         let inside = shown.trim_start_matches("operator/src/");
         let module = inside.trim_end_matches(".rs").split('/').next();
         let module = module.unwrap_or_default();
-        if module == "lib" {
+        if module == "lib" || module == "tests" {
             continue;
         }
         let Some(at) = OPERATOR.iter().position(|name| *name == module) else {
@@ -382,17 +332,24 @@ pub fn operator_has_no_circle() -> Result<Vec<Finding>> {
 
 pub fn is_test_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let in_tests = path.components().any(|part| part.as_os_str() == "tests");
+    let in_tests = path.components().any(|part| {
+        ["tests", "testing"]
+            .map(std::ffi::OsStr::new)
+            .contains(&part.as_os_str())
+    });
     in_tests || name == "tests.rs" || name.ends_with("_tests.rs") || name.ends_with("_test.rs")
 }
 
 /// A ceiling on locked packages.
 pub fn lock_is_small() -> Result<Vec<Finding>> {
     let lock = shell::read(&shell::root().join("Cargo.lock"))?;
-    let count = lock.lines().filter(|line| *line == "[[package]]").count();
+    let count = lock
+        .lines()
+        .filter(|line| line.starts_with("source = "))
+        .count();
     Ok((count > LOCKED_PACKAGES_MAX)
         .then(|| {
-            format!("Cargo.lock holds {count} packages, more than {LOCKED_PACKAGES_MAX}: drop one")
+            format!("Cargo.lock holds {count} third-party packages, more than {LOCKED_PACKAGES_MAX}: drop one")
         })
         .into_iter()
         .collect())

@@ -1,8 +1,8 @@
 //! The project's rules as tests. A rule lives only if something runs it: these run in
 //! `cargo xtask tidy`, `cargo xtask ci` and in plain `cargo test`.
 
-mod circles;
 mod deps;
+mod features;
 mod hazards;
 mod scenarios;
 mod text;
@@ -30,15 +30,15 @@ const RULES: &[(&str, Rule)] = &[
     ),
     (
         "threads and sockets of a member come from env",
-        deps::node_uses_its_doors,
+        deps::node_uses_env,
     ),
     (
-        "no folder of node uses its neighbour in a circle",
-        circles::folders_have_none,
+        "every cargo command reuses one build of the dependencies",
+        features::are_unified,
     ),
     (
-        "few files of node use each other in a circle",
-        circles::files_have_small_ones,
+        "the binary that ships has no test feature",
+        features::none_of_tests_ships,
     ),
     (
         "no module of the operator uses one above it",

@@ -12,7 +12,7 @@ const COLUMNS_MAX: usize = 100;
 /// Lines of one golden script, expected output included.
 const SCRIPT_LINES_MAX: usize = 400;
 const CRATES: &[&str] = &[
-    "raft", "api", "node", "operator", "cli", "sim", "tools", "e2e", "xtask",
+    "raft", "api", "node", "operator", "cli", "sim", "e2e", "xtask",
 ];
 
 fn sources() -> Result<Vec<PathBuf>> {
@@ -23,7 +23,7 @@ fn sources() -> Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// Every file says first what it is, what it may assume and what it must not know.
+/// Every file starts with a comment that says what it is for.
 pub fn files_start_with_a_purpose() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in sources()? {
@@ -66,16 +66,13 @@ pub fn budgets_hold() -> Result<Vec<Finding>> {
     Ok(found)
 }
 
-/// Promises without an owner, and debugging aids.
+/// Notes about unfinished work. Clippy finds the macros for it.
 pub fn no_leftovers() -> Result<Vec<Finding>> {
     // Spelled in two parts so that this file does not find itself.
     let words = [
         concat!("TO", "DO"),
         concat!("FIX", "ME"),
         concat!("XX", "X:"),
-        concat!("dbg", "!("),
-        concat!("todo", "!("),
-        concat!("unimplemented", "!("),
     ];
     let mut found = Vec::new();
     for path in sources()? {
@@ -106,7 +103,9 @@ pub fn tests_are_honest() -> Result<Vec<Finding>> {
         let start = if in_tests { 0 } else { tests_start(&text) };
         let before = text[..start].lines().count();
         for (number, line) in text[start..].lines().enumerate() {
-            let pause = line.contains("poll interval") || line.contains("random moment");
+            let pause = line.contains("poll interval")
+                || line.contains("random moment")
+                || line.contains("the injected fault");
             for word in banned.iter().filter(|word| line.contains(**word) && !pause) {
                 found.push(format!(
                     "{}:{}: `{word}`: wait for a condition with a deadline (a loop that polls says \
@@ -128,7 +127,7 @@ fn tests_start(text: &str) -> usize {
 /// A file under `tests/` that no `mod` line names is never compiled.
 pub fn test_files_are_reachable() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
-    for name in CRATES {
+    for name in CRATES.iter().chain(&["node/kv"]) {
         let folder = shell::root().join(name).join("tests");
         let files = shell::files(&format!("{name}/tests"), ".rs")?;
         let all: String = files
@@ -167,7 +166,7 @@ fn module_name(path: &Path) -> String {
 /// Golden scripts tell first, in a sentence, what they show; and they stay readable.
 pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
-    for name in CRATES {
+    for name in CRATES.iter().chain(&["node/kv"]) {
         for path in shell::files(&format!("{name}/tests"), ".txt")? {
             let text = shell::read(&path)?;
             let first = text.lines().next().unwrap_or_default();

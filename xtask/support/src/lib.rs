@@ -1,6 +1,10 @@
-//! What `xtask` and `e2e` share: commands run in the repository, and programs of other
-//! projects, built from their Go modules into a cache. Not for anything that is shipped.
+//! Code that `xtask`, `e2e` and the tests share. None of it is shipped.
 
+pub mod cluster;
+pub mod conda;
 pub mod etcd;
 pub mod go;
+pub mod http;
+pub mod packages;
 pub mod shell;
+pub mod wait;

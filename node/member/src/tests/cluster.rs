@@ -8,6 +8,7 @@ use crate::transport::{Dialer, PeerPort};
 use quorate_base::env::real::{RealNetwork, SystemClock, SystemRng};
 use quorate_base::env::{Environment, Listener, Network};
 use quorate_kv::Applied;
+use quorate_support::wait;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -19,9 +20,6 @@ use tokio::runtime::Runtime;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(8);
-
-/// How often a condition is looked at.
-const PACE: Duration = Duration::from_millis(5);
 
 struct Slot {
     dir: PathBuf,
@@ -323,17 +321,9 @@ impl TestCluster {
         self.wait(what, 8 * PATIENCE, condition);
     }
 
-    fn wait(&self, what: &str, patience: Duration, condition: impl Fn() -> bool) {
-        let mut pace = self.runtime.block_on(async { tokio::time::interval(PACE) });
-        let mut looks = 0;
-        while !condition() {
-            self.runtime.block_on(pace.tick());
-            looks += 1;
-            assert!(
-                PACE * looks < patience,
-                "{what} did not happen; {:?}",
-                self.statuses()
-            );
+    fn wait(&self, what: &str, patience: Duration, condition: impl FnMut() -> bool) {
+        if let Err(error) = wait::until(what, patience, condition) {
+            panic!("{error}; {:?}", self.statuses());
         }
     }
 
@@ -369,13 +359,13 @@ impl TestCluster {
                 .all(|status| status.leader == leader.member_id);
             agreed.then_some(leader.member_id)
         };
-        self.wait_for("a leader", || leader().is_some());
-        let id = leader();
+        let mut id = None;
+        self.wait("a leader", PATIENCE, || {
+            id = leader();
+            id.is_some()
+        });
         let of = |slot: &Slot| slot.member.as_ref().map(|r| r.handle().status().member_id);
-        self.slots
-            .iter()
-            .position(|slot| of(slot) == id && id.is_some())
-            .unwrap()
+        self.slots.iter().position(|slot| of(slot) == id).unwrap()
     }
 
     pub(super) fn put(&self, slot: usize, key: &str, value: &str) -> Applied {

@@ -67,8 +67,8 @@ impl ConnectionLimit {
         })
     }
 
-    /// A permit for a connection that has come; `None` when all are taken by clients that wait for an
-    /// answer.
+    /// A permit for a connection that has come; `None` when all are taken by clients that wait for
+    /// an answer.
     pub async fn take(self: &Arc<Self>) -> Option<Permit> {
         let free = Arc::clone(&self.free);
         let permit = match free.clone().try_acquire_owned() {

@@ -10,6 +10,7 @@ use quorate_api::client;
 use quorate_api::etcdserverpb as pb;
 use quorate_kv::Caller;
 use quorate_member::testing::solo::Solo;
+use quorate_support::wait;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -55,14 +56,14 @@ async fn metric(served: &Served, name: &str) -> usize {
 
 /// Looks at a metric until it is as it should be.
 async fn wait_for(served: &Served, name: &str, is_right: impl Fn(usize) -> bool) -> usize {
-    for _ in 0..6000 {
-        let value = metric(served, name).await;
-        if is_right(value) {
-            return value;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await; // poll interval
-    }
-    panic!("{name} did not become what it should be")
+    let mut value = 0;
+    wait::until_async(name, Duration::from_secs(60), async || {
+        value = metric(served, name).await;
+        is_right(value)
+    })
+    .await
+    .unwrap();
+    value
 }
 
 const INFLIGHT: &str = "quorate_server_inflight_bytes";

@@ -7,6 +7,7 @@ use quorate_api::client;
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
 use quorate_api::settings::digest;
 use quorate_member::testing::solo::Solo;
+use quorate_support::wait;
 use std::path::Path;
 use tonic::Code;
 
@@ -97,10 +98,9 @@ async fn nobody_has_to_ask_for_a_change_to_be_seen() {
     let served = Served::with_settings(Solo::joined(), Some(file.clone()));
     let mut kv = client::kv(channel(served.address()).await);
     write(&file, "quota-backend-bytes=1\n");
-    let mut patience = 1_000;
-    while kv.put(put(b"a", "1")).await.is_ok() {
-        patience -= 1;
-        assert!(patience > 0, "the file was never read again");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await; // poll interval
-    }
+    let timeout = std::time::Duration::from_secs(20);
+    let rejected = async || kv.put(put(b"a", "1")).await.is_err();
+    wait::until_async("the new quota", timeout, rejected)
+        .await
+        .unwrap();
 }

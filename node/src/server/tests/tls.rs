@@ -17,6 +17,7 @@ use quorate_member::metrics::Metrics;
 use quorate_member::testing::pki::{LOCAL, TestCa, TestLeaf, put, put_leaf};
 use quorate_member::testing::solo::{REQUEST_BYTES_MAX, Solo};
 use quorate_member::tls::{Allowed, PortTls, Ports, Settings};
+use quorate_support::wait;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,12 +148,9 @@ impl Secure {
         let line = format!(
             "quorate_tls_handshake_failures_total{{port=\"{port}\",reason=\"{reason}\",side=\"accept\"}}"
         );
-        let mut patience = 500;
-        while !self.metrics.render().contains(&line) {
-            patience -= 1;
-            assert!(patience > 0, "{line} in\n{}", self.metrics.render());
-            tokio::time::sleep(Duration::from_millis(20)).await; // poll interval
-        }
+        let is_counted = async || self.metrics.render().contains(&line);
+        let counted = wait::until_async(&line, Duration::from_secs(10), is_counted).await;
+        assert!(counted.is_ok(), "{line} in\n{}", self.metrics.render());
     }
 }
 

@@ -79,7 +79,8 @@ impl Service {
 }
 
 impl WatchStream {
-    /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or [`WatchPayload::Rejected`].
+    /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or
+    /// [`WatchPayload::Rejected`].
     pub async fn create(&self, watch: Watch) -> Result<(), Status> {
         let permitted = self.client.permit(Request::Watch(&watch.interval)).await;
         if permitted == Err(errors::STATE_NOT_OPEN) {

@@ -14,6 +14,7 @@ use quorate_base::env::sim::SimDisk;
 use quorate_raft::{
     Entry, EntryId, Envelope, HardState, LogIndex, MemberId, Message, Persist, PersistId, Term,
 };
+use quorate_support::wait;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,9 +164,10 @@ fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
     // More than the file of the log has left.
     let large = replaced_by(&new, &[b'x'; 60_000]);
     driver.turn(&mut vec![large]).unwrap();
-    while !driver.disk.lacks_room() {
-        std::thread::sleep(Duration::from_millis(1)); // poll interval
-    }
+    wait::until("a full disk", Duration::from_secs(60), || {
+        driver.disk.lacks_room()
+    })
+    .unwrap();
     for _ in 0..200 {
         clock.advance(TICK);
         driver.turn(&mut Vec::new()).expect("it does not hang");

@@ -34,6 +34,7 @@ use quorate_raft::{
 };
 use quorate_storage::revision_log::{Flushed, Options, Snapshot, SnapshotReceiver};
 use quorate_storage::{PeersSeen, Wal, WalOptions};
+use quorate_support::wait;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -540,13 +541,13 @@ fn a_peer_that_cannot_be_reached_costs_one_snapshot_and_is_tried_less_and_less_o
         driver.core.set_now_us(now_ms * 1000);
         driver.resume_transfers();
     }
-    for _ in 0..10_000 {
-        if snapshots(&disk).is_empty() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(2)); // poll interval
-    }
-    panic!("{:?} stay", snapshots(&disk));
+    let deleted = || snapshots(&disk).is_empty();
+    wait::until(
+        "the snapshots to be deleted",
+        Duration::from_secs(20),
+        deleted,
+    )
+    .unwrap();
 }
 
 #[test]

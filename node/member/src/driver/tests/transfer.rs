@@ -16,6 +16,7 @@ use quorate_base::env::real::SystemClock;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::{LogIndex, SnapshotMeta, Term};
 use quorate_storage::revision_log::Snapshot;
+use quorate_support::wait;
 use std::io::Write;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -60,14 +61,16 @@ impl Leader {
 
     /// Connects as soon as the connection before has ended there.
     fn connect(&self) -> PeerStream {
-        for _ in 0..5000 {
-            match self.try_connect() {
-                Err(ConnectError::Refused(HelloRefusal::Busy)) => {}
-                other => return other.unwrap(),
+        let mut result = self.try_connect();
+        wait::until("the receiver to be free", Duration::from_secs(10), || {
+            let is_busy = matches!(result, Err(ConnectError::Refused(HelloRefusal::Busy)));
+            if is_busy {
+                result = self.try_connect();
             }
-            std::thread::sleep(Duration::from_millis(2)); // poll interval
-        }
-        panic!("the receiver stays busy");
+            !is_busy
+        })
+        .unwrap();
+        result.unwrap()
     }
 }
 

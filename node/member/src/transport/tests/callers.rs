@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::peer::PeerMessage;
+use quorate_support::wait;
 
 #[test]
 fn a_peer_whose_name_leads_nowhere_is_found_where_it_calls_from() {
@@ -33,13 +34,15 @@ fn a_call_of_a_new_life_ends_the_connection_to_the_old_one() {
     assert!(a.transport.connected_since_ms(2).is_some());
     new.identify_as(2, 7, 21);
     new.dial(&a, 1);
-    let mut patience = 1000;
-    while new.recorder.state.lock().delivered.is_empty() {
-        a.send(2, &PeerMessage::Ping { sent_ns: 2 });
-        patience -= 1;
-        assert!(patience > 0, "the new life hears nothing");
-        std::thread::sleep(Duration::from_millis(10)); // poll interval
-    }
+    wait::until(
+        "a message to the new incarnation",
+        Duration::from_secs(10),
+        || {
+            a.send(2, &PeerMessage::Ping { sent_ns: 2 });
+            !new.recorder.state.lock().delivered.is_empty()
+        },
+    )
+    .unwrap();
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::testing::pki::{LOCAL, TestCa, TestLeaf, put, put_leaf};
 use crate::tls::{Port, PortName, PortTls};
 use quorate_base::env::Clock;
 use quorate_base::env::real::SystemClock;
+use quorate_support::wait;
 use std::io::Read;
 use tempfile::TempDir;
 
@@ -33,12 +34,10 @@ fn member(ca: &TestCa, id: u64) -> Peer {
 
 /// Waits until the port has refused so many callers for this reason: the caller is told first.
 fn await_refusals(metrics: &Metrics, reason: &str, count: usize) {
-    let mut patience = 500;
-    while refusals(metrics, reason) < count {
-        patience -= 1;
-        assert!(patience > 0, "{reason}:\n{}", metrics.render());
-        std::thread::sleep(Duration::from_millis(20)); // poll interval
-    }
+    let counted = wait::until(reason, Duration::from_secs(10), || {
+        refusals(metrics, reason) >= count
+    });
+    assert!(counted.is_ok(), "{reason}:\n{}", metrics.render());
 }
 
 /// How often the port refused a caller for this reason, as the metrics tell.

@@ -1,7 +1,7 @@
 //! Programs of the system that a task needs.
 
+use crate::shell;
 use anyhow::{Context, Result};
-use quorate_support::shell;
 
 /// Installs Debian's packages, separated by spaces, unless the program is there.
 pub fn need(program: &str, packages: &str) -> Result<()> {
@@ -12,6 +12,7 @@ pub fn need(program: &str, packages: &str) -> Result<()> {
         .with_context(|| format!("{program} is needed: install it (Debian: {packages})"))
 }
 
+/// Installs Debian packages. Their names are separated by spaces.
 pub fn install(packages: &str) -> Result<()> {
     shell::run("apt-get", &["update", "-qq"])?;
     let install = format!("install -y -qq --no-install-recommends {packages}");

@@ -1,0 +1,268 @@
+//! The list of scenarios, and which of them CI runs for a commit.
+
+use super::{
+    cel, chaos, cleanup, diagnostics, fleet, full, install, leave, life, manifests, manual,
+    mishaps, objects, plugin, production, recover, store, switch, tls, upgrade, users,
+};
+use crate::kube::Kube;
+use anyhow::Result;
+
+/// One thing that must be true on a real Kubernetes.
+pub struct Scenario {
+    pub name: &'static str,
+    pub shows: &'static str,
+    pub needs: Needs,
+    pub run: fn(&Kube) -> Result<()>,
+}
+
+/// What must be there before a scenario can begin.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Needs {
+    Node,
+    Image,
+    /// The operator, installed by its chart.
+    Operator,
+}
+
+/// In the order in which they run: what everything else rests on comes first.
+pub const SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "crd",
+        shows: "the API server accepts the CRD and offers the resource, its status and its scale",
+        needs: Needs::Node,
+        run: manifests::crd,
+    },
+    Scenario {
+        name: "examples",
+        shows: "the API server accepts every example of deploy/examples",
+        needs: Needs::Node,
+        run: manifests::examples,
+    },
+    Scenario {
+        name: "cel",
+        shows: "every CEL rule accepts what it should and refuses, with its message, what it should",
+        needs: Needs::Node,
+        run: cel::rules,
+    },
+    Scenario {
+        name: "ends",
+        shows: "a second run beside this one, its holder killed, takes all of its processes along",
+        needs: Needs::Node,
+        run: cleanup::killed_holder,
+    },
+    Scenario {
+        name: "image",
+        shows: "the image runs as non-root on a read-only root in a namespace that enforces it",
+        needs: Needs::Image,
+        run: manifests::image,
+    },
+    Scenario {
+        name: "volumes",
+        shows: "the test cluster's volumes are writable without root, grow online, and go with their claim",
+        needs: Needs::Image,
+        run: manifests::volumes,
+    },
+    Scenario {
+        name: "install",
+        shows: "the chart installs under restricted pod security, and the example becomes a cluster",
+        needs: Needs::Operator,
+        run: install::first_cluster,
+    },
+    Scenario {
+        name: "scale",
+        shows: "scaling 3, 5, 3, 1, 3 under writes loses nothing and disturbs one voter at a time",
+        needs: Needs::Operator,
+        run: life::scale,
+    },
+    Scenario {
+        name: "harm",
+        shows: "pods, a claim, the leader's process are taken away, all is evicted; nothing is lost",
+        needs: Needs::Operator,
+        run: life::harm,
+    },
+    Scenario {
+        name: "changes",
+        shows: "an update ends with the leader, edits by hand are set back, a cluster sleeps and wakes",
+        needs: Needs::Operator,
+        run: life::changes,
+    },
+    Scenario {
+        name: "manual",
+        shows: "the README's commands lead to a write, and the API server accepts those of the manual",
+        needs: Needs::Operator,
+        run: manual::commands,
+    },
+    Scenario {
+        name: "tls",
+        shows: "no port in the clear, strangers refused with a reason, certificates change under writes",
+        needs: Needs::Operator,
+        run: tls::encrypted,
+    },
+    Scenario {
+        name: "users",
+        shows: "the example with users lets each do what it declares, and follows spec and Secrets",
+        needs: Needs::Operator,
+        run: users::declared,
+    },
+    Scenario {
+        name: "plugin",
+        shows: "every verb of kubectl quorate works through TLS, and client Secrets follow the spec",
+        needs: Needs::Operator,
+        run: plugin::verbs,
+    },
+    Scenario {
+        name: "recover",
+        shows: "two claims of three destroyed: said, never mended by itself, recovered on a word",
+        needs: Needs::Operator,
+        run: recover::lost_quorum,
+    },
+    Scenario {
+        name: "production",
+        shows: "the example for production becomes five members with everything on, and mends itself",
+        needs: Needs::Operator,
+        run: production::example,
+    },
+    Scenario {
+        name: "retain",
+        shows: "volumes of a deleted cluster stay, and a new one takes them over by the command it prints",
+        needs: Needs::Operator,
+        run: leave::retain,
+    },
+    Scenario {
+        name: "leave",
+        shows: "a cluster deleted with its volumes leaves nothing behind",
+        needs: Needs::Operator,
+        run: leave::delete_all,
+    },
+    Scenario {
+        name: "upgrade",
+        shows: "helm upgrade, uninstall and install restart no member, also after kubectl apply",
+        needs: Needs::Operator,
+        run: upgrade::helm,
+    },
+    Scenario {
+        name: "kills",
+        shows: "the operator killed at random moments comes to the same end states",
+        needs: Needs::Operator,
+        run: chaos::few_kills,
+    },
+];
+
+/// What takes too long for every change: `--long`, or by its name.
+pub const LONG: &[Scenario] = &[
+    Scenario {
+        name: "tells",
+        shows: "kubectl alone says what is wrong and what to do, in six situations",
+        needs: Needs::Operator,
+        run: diagnostics::everything,
+    },
+    Scenario {
+        name: "mishaps",
+        shows: "labels taken off, an object refused, all claims deleted: no member and no write is lost",
+        needs: Needs::Operator,
+        run: mishaps::by_hand,
+    },
+    Scenario {
+        name: "blind",
+        shows: "an operator that may not read Secrets says that it sees nothing, and not that all is lost",
+        needs: Needs::Operator,
+        run: mishaps::blind,
+    },
+    Scenario {
+        name: "switch",
+        shows: "client TLS is switched on and off under writes, and no client is cut off",
+        needs: Needs::Operator,
+        run: switch::client_tls,
+    },
+    Scenario {
+        name: "two",
+        shows: "two operators at once, without a Lease, make one history and no ghost member",
+        needs: Needs::Operator,
+        run: chaos::two_operators,
+    },
+    Scenario {
+        name: "hundred",
+        shows: "the operator killed at a hundred random moments comes to the same end states",
+        needs: Needs::Operator,
+        run: chaos::many_kills,
+    },
+    Scenario {
+        name: "fleet",
+        shows: "35 clusters at rest cost little, and one that is never ready delays no other",
+        needs: Needs::Operator,
+        run: fleet::at_rest,
+    },
+    Scenario {
+        name: "full",
+        shows: "members on full volumes start, serve, and go on when the volumes grow; nothing is lost",
+        needs: Needs::Operator,
+        run: full::volumes,
+    },
+    Scenario {
+        name: "store",
+        shows: "a Kubernetes on Quorate runs 200 pods and lists 20,000 objects while members fail",
+        needs: Needs::Node,
+        run: store::under_kubernetes,
+    },
+    Scenario {
+        name: "objects",
+        shows: "every object of a Kubernetes on Quorate is shown by a member as kubectl shows it",
+        needs: Needs::Node,
+        run: |kube| store::on_quorate(kube, objects::are_shown_as_kubectl_does),
+    },
+];
+
+/// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
+pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
+
+/// The scenarios that CI runs for every commit.
+const ALWAYS: &[&str] = &[
+    "crd", "examples", "cel", "image", "install", "scale", "harm", "tls",
+];
+
+/// CI adds one of these groups for each commit. The groups take about the same time.
+const ROTATION: &[&[&str]] = &[
+    &[
+        "ends",
+        "volumes",
+        "changes",
+        "manual",
+        "users",
+        "plugin",
+        "recover",
+        "production",
+        "retain",
+        "leave",
+        "upgrade",
+        "kills",
+    ],
+    &[
+        "tells", "mishaps", "blind", "switch", "two", "hundred", "fleet", "full", "store",
+        "objects",
+    ],
+];
+
+/// Returns all scenarios in the order in which they run.
+pub fn all() -> impl Iterator<Item = &'static Scenario> {
+    SCENARIOS.iter().chain(LONG)
+}
+
+/// Returns whether CI runs a scenario for the commit with this rotation number.
+pub fn is_in_rotation(scenario: &Scenario, rotation: usize) -> bool {
+    let group = ROTATION[rotation % ROTATION.len()];
+    ALWAYS.contains(&scenario.name) || group.contains(&scenario.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn the_rotation_runs_every_scenario_and_names_no_other() {
+        let existing: BTreeSet<&str> = all().map(|scenario| scenario.name).collect();
+        let scheduled = [ALWAYS, &ROTATION.concat()].concat();
+        assert_eq!(BTreeSet::from_iter(scheduled), existing);
+        assert!(PORTABLE.iter().all(|name| existing.contains(name)));
+    }
+}

@@ -1,0 +1,196 @@
+//! `cargo xtask test`: every test that needs nothing but this repository and Rust.
+//!
+//! It runs the same binaries as `cargo test --workspace`, but in two lanes. Tests of real members
+//! mostly wait, so the tests that only compute run alongside them, at a lower priority.
+
+use crate::{checks, tidy};
+use anyhow::{Context, Result, bail, ensure};
+use quorate_support::{shell, wait};
+use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The directories of the packages whose tests depend on real time.
+const REAL_TIME: [&str; 3] = ["cli", "node/member", "node"];
+/// How many of the slowest tests are listed.
+const SLOWEST: usize = 15;
+/// The simulator's regression seeds, followed by the first few others.
+const SEEDS: [&[&str]; 2] = [
+    &["--regression", "--seeds", "200"],
+    &["--nodes", "--regression", "--seeds", "100"],
+];
+
+/// One test binary.
+struct Suite {
+    /// The package directory, followed by `/tests` for an integration binary.
+    name: String,
+    directory: PathBuf,
+    program: PathBuf,
+}
+
+/// The outcome of one test.
+#[derive(Debug, PartialEq)]
+struct Outcome {
+    name: String,
+    seconds: f64,
+    /// The output of a test that did not pass.
+    failure: Option<String>,
+}
+
+pub fn run() -> Result<()> {
+    checks::stage("tidy", tidy::run)?;
+    let mut suites = checks::stage("compile", compile)?;
+    suites.sort_by(|one, other| one.name.cmp(&other.name));
+    let (real_time, computing): (Vec<&Suite>, Vec<&Suite>) = suites
+        .iter()
+        .partition(|suite| REAL_TIME.contains(&shell::shown(&suite.directory).as_str()));
+    let mut outcomes = checks::stage("tests", || {
+        std::thread::scope(|scope| {
+            let other = scope.spawn(|| run_lane(&computing, 5));
+            let first = run_lane(&real_time, 0);
+            let second = other.join().expect("a lane does not panic");
+            Ok(Vec::from_iter(first?.into_iter().chain(second?)))
+        })
+    })?;
+    report(&mut outcomes)?;
+    checks::stage("doctests", || {
+        let args = ["test", "--workspace", "--locked", "--doc", "--quiet"];
+        shell::run("cargo", &args)
+    })?;
+    checks::stage("simulator, regression seeds", || {
+        // Cargo has built it for the simulator's integration tests.
+        let simulator = shell::target().join("debug/quorate-sim");
+        let simulate = |args: &&[&str]| shell::run(&simulator.to_string_lossy(), args);
+        SEEDS.iter().try_for_each(simulate)
+    })
+}
+
+fn compile() -> Result<Vec<Suite>> {
+    let output = shell::command("cargo")
+        .args(["test", "--workspace", "--locked", "--no-run"])
+        .arg("--message-format=json-render-diagnostics")
+        .stderr(Stdio::inherit())
+        .output()
+        .context("cannot start cargo")?;
+    ensure!(output.status.success(), "the tests do not compile");
+    let messages = String::from_utf8_lossy(&output.stdout);
+    Ok(messages.lines().filter_map(suite).collect())
+}
+
+/// Reads one of cargo's messages, and returns the test binary that it announces.
+fn suite(line: &str) -> Option<Suite> {
+    let message: Value = serde_json::from_str(line).ok()?;
+    let program = message["executable"].as_str();
+    let program = program.filter(|_| message["profile"]["test"] == true)?;
+    let directory = Path::new(message["manifest_path"].as_str()?).parent()?;
+    let suffix = match message["target"]["kind"][0].as_str()? {
+        "test" => "/tests",
+        _ => "",
+    };
+    Some(Suite {
+        name: format!("{}{suffix}", shell::shown(directory)),
+        directory: directory.to_path_buf(),
+        program: program.into(),
+    })
+}
+
+fn run_lane(suites: &[&Suite], niceness: u8) -> Result<Vec<Outcome>> {
+    let mut outcomes = Vec::new();
+    for suite in suites {
+        let start = wait::now();
+        let finished = shell::with_progress(&suite.name, || run_suite(suite, niceness))?;
+        let (count, seconds) = (finished.len(), start.elapsed().as_secs_f64());
+        println!("{:<16} {count:>4} tests {seconds:6.1} s", suite.name);
+        outcomes.extend(finished);
+    }
+    Ok(outcomes)
+}
+
+fn run_suite(suite: &Suite, niceness: u8) -> Result<Vec<Outcome>> {
+    let mut child = Command::new("nice")
+        .args(["-n", &niceness.to_string()])
+        .arg(&suite.program)
+        // The test harness reports times only with unstable options. The toolchain is pinned.
+        .args(["-Zunstable-options", "--format=json", "--report-time"])
+        .env("RUSTC_BOOTSTRAP", "1")
+        .current_dir(&suite.directory)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .with_context(|| format!("cannot start the tests of {}", suite.name))?;
+    let mut outcomes = Vec::new();
+    for line in BufReader::new(child.stdout.take().context("no pipe")?).split(b'\n') {
+        let Some(outcome) = outcome(&suite.name, &String::from_utf8_lossy(&line?)) else {
+            continue;
+        };
+        if let Some(output) = &outcome.failure {
+            println!("FAILED {}\n{output}", outcome.name);
+        }
+        outcomes.push(outcome);
+    }
+    let status = child.wait()?;
+    if !status.success() && outcomes.iter().all(|outcome| outcome.failure.is_none()) {
+        bail!("the tests of {} ended with {status}", suite.name);
+    }
+    Ok(outcomes)
+}
+
+/// Reads one event of the test harness. A test that is ignored counts as failed.
+fn outcome(suite: &str, line: &str) -> Option<Outcome> {
+    let event: Value = serde_json::from_str(line).ok()?;
+    let kind = event["event"]
+        .as_str()
+        .filter(|_| event["type"] == "test")?;
+    // `timeout` only reports that a test is still running after a minute.
+    let is_finished = !matches!(kind, "started" | "timeout");
+    is_finished.then(|| Outcome {
+        name: format!("{suite}: {}", event["name"].as_str().unwrap_or_default()),
+        seconds: event["exec_time"].as_f64().unwrap_or_default(),
+        failure: (kind != "ok").then(|| event["stdout"].as_str().unwrap_or(kind).to_owned()),
+    })
+}
+
+fn report(outcomes: &mut [Outcome]) -> Result<()> {
+    outcomes.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
+    println!("\nThe slowest tests:");
+    for Outcome { name, seconds, .. } in outcomes.iter().take(SLOWEST) {
+        println!("{seconds:7.1} s  {name}");
+    }
+    let failed = outcomes.iter().filter(|outcome| outcome.failure.is_some());
+    let failed: Vec<&str> = failed.map(|outcome| outcome.name.as_str()).collect();
+    println!(
+        "\n{} passed, {} failed",
+        outcomes.len() - failed.len(),
+        failed.len()
+    );
+    ensure!(!outcomes.is_empty(), "no test has run");
+    ensure!(
+        failed.is_empty(),
+        "these tests failed:\n  {}",
+        failed.join("\n  ")
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_finished_test_has_an_outcome_and_only_ok_passes() {
+        let read = |fields: &str| outcome("kv", &format!(r#"{{"name":"a",{fields}}}"#));
+        let failure = |fields| read(fields).unwrap().failure;
+        assert_eq!(read(r#""type":"test","event":"started""#), None);
+        assert_eq!(read(r#""type":"test","event":"timeout""#), None);
+        assert_eq!(read(r#""type":"suite","event":"ok""#), None);
+        let passed = read(r#""type":"test","event":"ok","exec_time":1.5"#).unwrap();
+        assert_eq!(
+            (passed.name.as_str(), passed.seconds, passed.failure),
+            ("kv: a", 1.5, None)
+        );
+        let failed = failure(r#""type":"test","event":"failed","stdout":"why""#);
+        assert_eq!(failed.as_deref(), Some("why"));
+        assert!(failure(r#""type":"test","event":"ignored""#).is_some());
+    }
+}

@@ -1,0 +1,262 @@
+//! Three member processes on loopback, of etcd or of Quorate.
+//!
+//! Both start with etcd's static flags, so a comparison runs the same command line against each.
+
+use crate::{http, shell, wait};
+use anyhow::{Context, Result, bail};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+/// How long a member may take to become healthy.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first three members, and one that can be added.
+const SLOTS: usize = 4;
+
+/// Which server to start.
+#[derive(Clone, Debug)]
+pub struct Server {
+    /// Its name in tables and messages: `etcd` or `quorate`.
+    pub name: &'static str,
+    /// The path of the binary.
+    pub program: PathBuf,
+    /// Arguments before the flags (`node` for Quorate).
+    pub first: &'static [&'static str],
+    /// Extra flags for every member. They override the defaults.
+    pub more: &'static [&'static str],
+}
+
+/// Returns the binary that `QUORATE_BIN` names. Without that variable, it builds a release binary.
+pub fn quorate() -> Result<Server> {
+    let program = if let Some(program) = std::env::var_os("QUORATE_BIN") {
+        PathBuf::from(program)
+    } else {
+        let args = ["build", "--release", "--locked", "--package", "quorate"];
+        shell::run("cargo", &args)?;
+        shell::target().join("release/quorate")
+    };
+    Ok(Server {
+        name: "quorate",
+        program,
+        first: &["node"],
+        more: &[],
+    })
+}
+
+/// Running members. Dropping the value kills them and deletes their directory.
+pub struct Cluster {
+    members: [Option<Child>; SLOTS],
+    base_port: u16,
+    server: Server,
+    dir: PathBuf,
+}
+
+impl Cluster {
+    /// Starts three members with their data under `dir`, and waits until each is healthy. They
+    /// listen from `base_port` on.
+    pub fn start(server: &Server, dir: &Path, base_port: u16) -> Result<Self> {
+        let mut cluster = Self {
+            members: Default::default(),
+            base_port,
+            server: server.clone(),
+            dir: dir.to_path_buf(),
+        };
+        // Another server on one of these ports would respond in place of ours.
+        for port in (0..SLOTS).flat_map(|slot| [0, 1].map(|of| cluster.port(slot) + of)) {
+            TcpListener::bind(("127.0.0.1", port)).with_context(|| {
+                format!(
+                    "loopback port {port} is in use: wait for the other run to finish, or stop the \
+                     process that `ss -lptn 'sport = :{port}'` shows"
+                )
+            })?;
+        }
+        std::fs::create_dir_all(dir)?;
+        (0..3).try_for_each(|slot| cluster.spawn(slot, &[]))?;
+        cluster.wait_healthy()?;
+        Ok(cluster)
+    }
+
+    /// Returns the client addresses of the first three members, separated by commas.
+    pub fn endpoints(&self) -> String {
+        [0, 1, 2].map(|slot| self.endpoint(slot)).join(",")
+    }
+
+    /// Returns a member's client address as `host:port`.
+    pub fn endpoint(&self, slot: usize) -> String {
+        format!("127.0.0.1:{}", self.port(slot))
+    }
+
+    /// Returns a member's client port. Its peer port is the next one.
+    pub fn port(&self, slot: usize) -> u16 {
+        self.base_port + 10 * u16::try_from(slot).expect("there are few slots")
+    }
+
+    /// Returns a member's data directory.
+    pub fn data(&self, slot: usize) -> PathBuf {
+        self.dir.join(format!("m{slot}"))
+    }
+
+    /// Returns everything that a member has logged.
+    pub fn log(&self, slot: usize) -> String {
+        std::fs::read_to_string(self.data(slot).with_extension("log")).unwrap_or_default()
+    }
+
+    /// Returns the last lines that a member has logged.
+    pub fn log_tail(&self, slot: usize) -> String {
+        let log = self.log(slot);
+        let lines: Vec<&str> = log.lines().collect();
+        lines[lines.len().saturating_sub(15)..].join("\n")
+    }
+
+    /// Returns the flags that identify a member, for starting it and for restoring its data.
+    pub fn identity(&self, slot: usize) -> [String; 4] {
+        let initial = [0, 1, 2].map(|slot| format!("m{slot}={}", self.peer_url(slot)));
+        [
+            format!("--name=m{slot}"),
+            format!("--data-dir={}", self.data(slot).display()),
+            format!("--initial-advertise-peer-urls={}", self.peer_url(slot)),
+            format!("--initial-cluster={}", initial.join(",")),
+        ]
+    }
+
+    fn peer_url(&self, slot: usize) -> String {
+        format!("http://127.0.0.1:{}", self.port(slot) + 1)
+    }
+
+    /// Starts a member's process and does not wait for it. The `flags` override all others.
+    pub fn spawn(&mut self, slot: usize, flags: &[String]) -> Result<()> {
+        let log = std::fs::OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(self.data(slot).with_extension("log"))?;
+        let child = Command::new(&self.server.program)
+            .args(self.server.first)
+            .args(self.identity(slot))
+            .arg(format!(
+                "--listen-client-urls=http://{}",
+                self.endpoint(slot)
+            ))
+            .arg(format!(
+                "--advertise-client-urls=http://{}",
+                self.endpoint(slot)
+            ))
+            .arg(format!("--listen-peer-urls={}", self.peer_url(slot)))
+            .arg("--log-level=warn")
+            .args(self.server.more)
+            .args(flags)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .with_context(|| format!("cannot start {}", self.server.program.display()))?;
+        self.members[slot] = Some(child);
+        Ok(())
+    }
+
+    /// Starts the fourth member, `m3`, which must already be in the membership. `initial_cluster`
+    /// lists all four.
+    pub fn start_fourth(&mut self, initial_cluster: &str) -> Result<()> {
+        let flags = [
+            format!("--initial-cluster={initial_cluster}"),
+            "--initial-cluster-state=existing".to_owned(),
+        ];
+        self.spawn(3, &flags)
+    }
+
+    /// Returns a member's process ID.
+    ///
+    /// # Panics
+    /// If the member was killed or never started.
+    pub fn pid(&self, slot: usize) -> u32 {
+        let member = self.members[slot].as_ref();
+        member.expect("the member was started").id()
+    }
+
+    /// Returns a member's exit status, or `None` while it runs.
+    ///
+    /// # Panics
+    /// If the member was killed or never started.
+    pub fn exit_status(&mut self, slot: usize) -> Option<ExitStatus> {
+        let member = self.members[slot].as_mut().expect("the member was started");
+        member.try_wait().expect("it is our child process")
+    }
+
+    /// Kills a member with SIGKILL, if it runs.
+    pub fn kill(&mut self, slot: usize) {
+        if let Some(mut member) = self.members[slot].take() {
+            // Both calls fail only if the process has already exited.
+            let _ = member.kill();
+            let _ = member.wait();
+        }
+    }
+
+    /// Kills a member, starts it again, and returns the seconds until it is healthy.
+    pub fn restart(&mut self, slot: usize) -> Result<f64> {
+        self.kill(slot);
+        let start = wait::now();
+        self.spawn(slot, &[])?;
+        self.wait_healthy()?;
+        Ok(start.elapsed().as_secs_f64())
+    }
+
+    /// Replaces the data of all Quorate members with a snapshot, and keeps its revisions.
+    pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
+        (0..3).for_each(|slot| self.kill(slot));
+        let token = format!("--initial-cluster-token={token}");
+        for slot in 0..3 {
+            std::fs::remove_dir_all(self.data(slot))?;
+            let identity = self.identity(slot);
+            let mut args = vec!["snapshot", "restore", file, "--bump-revision=0", &token];
+            args.extend(identity.iter().map(String::as_str));
+            shell::output(&self.server.program.to_string_lossy(), &args)?;
+            self.spawn(slot, &[])?;
+        }
+        self.wait_healthy()
+    }
+
+    fn wait_healthy(&mut self) -> Result<()> {
+        for slot in 0..3 {
+            let name = format!("{} m{slot}", self.server.name);
+            wait::try_until(&format!("{name} to be healthy"), READY_TIMEOUT, || {
+                if let Some(status) = self.exit_status(slot) {
+                    bail!("{name} exited with {status}");
+                }
+                Ok(http::is_ok(self.port(slot), "/health"))
+            })
+            .with_context(|| format!("the log of {name}:\n{}\n", self.log_tail(slot)))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the CPU seconds that all running members have used.
+    pub fn cpu_seconds(&self) -> Result<f64> {
+        let running = self.members.iter().flatten();
+        running.map(|member| cpu_seconds(member.id())).sum()
+    }
+
+    /// Returns a member's resident memory in bytes.
+    pub fn resident_bytes(&self, slot: usize) -> Result<u64> {
+        let status = shell::read(Path::new(&format!("/proc/{}/status", self.pid(slot))))?;
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let kib = line.and_then(|line| line.split_whitespace().next());
+        Ok(kib.context("no VmRSS")?.parse::<u64>()? * 1024)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        (0..SLOTS).for_each(|slot| self.kill(slot));
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+fn cpu_seconds(pid: u32) -> Result<f64> {
+    let stat = shell::read(Path::new(&format!("/proc/{pid}/stat")))?;
+    // Fields after the command name, which may itself contain spaces: utime and stime are the
+    // 14th and 15th of the line, in clock ticks of 10 ms (USER_HZ is 100 on Linux).
+    let rest = stat.rsplit(')').next().context("unreadable /proc stat")?;
+    let fields: Vec<&str> = rest.split_whitespace().collect();
+    let ticks: u64 = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
+    Ok(ticks as f64 / 100.0)
+}
