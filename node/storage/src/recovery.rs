@@ -10,7 +10,7 @@ use std::fmt;
 /// What was found at the first position of a segment that is not a good record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Flaw {
+pub(crate) enum Flaw {
     /// Zeros, up to the end of the file.
     Zeros,
     /// Bytes that are no record of this segment: of another life of it, or damaged.
@@ -42,11 +42,11 @@ pub enum Place {
 pub struct Evidence {
     pub place: Place,
     /// What is at its first bad position p.
-    pub flaw: Flaw,
+    pub(crate) flaw: Flaw,
     /// Whether a whole record follows somewhere behind p in the same segment.
-    pub later_record: bool,
+    pub(crate) later_record: bool,
     /// Whether p lies before X: what was there had been synced.
-    pub was_synced: bool,
+    pub(crate) was_synced: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
@@ -213,7 +213,7 @@ pub enum SlotsVerdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlotsEvidence {
+pub(crate) struct SlotsEvidence {
     pub found: SlotsFound,
     pub log_exists: bool,
     /// Whether this directory has been a member: then there was a log and a vote file.
@@ -224,7 +224,7 @@ pub struct SlotsEvidence {
 }
 
 #[derive(Debug)]
-pub struct SlotsRow {
+pub(crate) struct SlotsRow {
     pub label: &'static str,
     found: &'static [SlotsFound],
     log_exists: Option<bool>,
@@ -236,7 +236,7 @@ pub struct SlotsRow {
 const GOOD: &[SlotsFound] = &[SlotsFound::Equal, SlotsFound::Different, SlotsFound::OneBad];
 
 /// The second table. `None` matches anything.
-pub const SLOTS_ROWS: &[SlotsRow] = &[
+pub(crate) const SLOTS_ROWS: &[SlotsRow] = &[
     // One is enough, even when the file of the other is gone: a vote leaves only when both hold it,
     // so the one that is left has every vote that a candidate may have heard of.
     slots(
@@ -324,7 +324,7 @@ impl SlotsRow {
     }
 }
 
-pub fn judge_slots(evidence: &SlotsEvidence) -> &'static SlotsRow {
+pub(crate) fn judge_slots(evidence: &SlotsEvidence) -> &'static SlotsRow {
     SLOTS_ROWS
         .iter()
         .find(|row| row.matches(evidence))

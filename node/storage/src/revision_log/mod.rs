@@ -50,10 +50,10 @@ mod tests;
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
-pub use receive::{MANIFEST_BYTES_MAX, SnapshotReceiver};
+pub(crate) use receive::MANIFEST_BYTES_MAX;
+pub use receive::SnapshotReceiver;
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
 pub use scrub::{Scrubbed, Scrubber};
-pub use seal::CHUNK_BYTES;
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};
 
 pub use crate::error::Error;

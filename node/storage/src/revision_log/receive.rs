@@ -25,7 +25,7 @@ use std::io;
 use std::sync::Arc;
 
 /// Longest manifest of a snapshot that is accepted (F14): enough for 16 TiB.
-pub const MANIFEST_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 /// The manifest of the snapshot that is arriving, beside its parts.
 const MANIFEST: &str = "SNAPSHOT";

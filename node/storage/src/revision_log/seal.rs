@@ -15,7 +15,7 @@ use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::read_full;
 
 /// Bytes of a chunk: what one checksum of the chunk table covers, and what a snapshot is sent in.
-pub const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 const INDEX_BLOCK_BYTES: usize = 64 << 10;
 const ENTRY_FIXED_BYTES: usize = 9;
 const TABLE_FIXED_BYTES: usize = 16;

@@ -404,7 +404,7 @@ impl Snapshot {
     }
 
     /// Bytes of all chunks, when none is compressed.
-    pub fn wire_bytes(&self) -> u64 {
+    pub(crate) fn wire_bytes(&self) -> u64 {
         let files = self.inner.contents.files.iter();
         files.map(|file| file.len).sum::<u64>() + u64::from(self.chunk_count())
     }
