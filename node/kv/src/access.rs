@@ -15,21 +15,29 @@ use bytes::Bytes;
 /// What a request needs while auth is on. Root has all of it.
 #[derive(Clone, Copy)]
 pub enum Access<'a> {
+    /// Needs no credentials, even while auth is enabled.
     Anybody,
+    /// Needs valid credentials of any user, whatever its roles.
     AnyUser,
+    /// Needs a user that has the `root` role.
     Root,
     /// To be this user.
     User(&'a str),
     /// To have this role.
     Role(&'a str),
+    /// Needs read permission on every key in the range.
     Read(&'a Interval),
+    /// Needs write permission on the key and on the lease's keys; `prev_kv` also needs read.
     Put(&'a Put),
+    /// Needs write permission on the key range; `prev_kv` also needs read permission.
     Delete(&'a DeleteRange),
+    /// Needs the permissions for every compare and for every operation in both branches.
     Txn(&'a Txn),
     /// To read the keys of a lease.
     ReadLease(LeaseId),
     /// To write them: whoever renews or revokes a lease decides when they end.
     WriteLease(LeaseId),
+    /// Needs read permission on every key that is attached to a lease.
     ReadAllLeases,
 }
 
@@ -55,8 +63,11 @@ impl<'a> Access<'a> {
 /// All that a user may do. The intervals are disjoint, and in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Granted {
+    /// Whether the user has the `root` role. Always true while auth is disabled.
     pub is_root: bool,
+    /// The key ranges that the user may read.
     pub reads: Vec<Interval>,
+    /// The key ranges in which the user may put and delete keys.
     pub writes: Vec<Interval>,
 }
 
@@ -82,6 +93,10 @@ impl Reader {
         })
     }
 
+    /// Checks that the caller has `access`. Always succeeds while auth is disabled.
+    ///
+    /// # Errors
+    /// [`Error::Auth`] if the credentials are missing or outdated, or lack the permission.
     pub fn authorize(
         &self,
         credentials: Option<&Credentials>,
@@ -90,6 +105,7 @@ impl Reader {
         authorize(&self.shared, credentials, access)
     }
 
+    /// Returns a token's credentials and restarts its TTL, or `None` if it is unknown or expired.
     pub fn session(&self, token: &TokenDigest, unix_ms: u64) -> Option<Credentials> {
         self.shared.sessions.lock().renew(token, unix_ms)
     }

@@ -3,12 +3,16 @@
 use quorate_base::codec::codec;
 use std::collections::BTreeSet;
 
+/// An etcd alarm. It restricts writes on every member until it is disarmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
+    /// The problem, which determines the requests that are rejected.
     pub kind: AlarmKind,
+    /// The ID of the affected member. Removing that member clears the alarm.
     pub member: u64,
 }
 
+/// The problem that an alarm reports, as in etcd's `AlarmType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
     /// Nothing is added; deletions and compactions go through.
@@ -23,6 +27,7 @@ codec! {
 }
 
 impl AlarmKind {
+    /// Returns the name that etcd prints: `NOSPACE` or `CORRUPT`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoSpace => "NOSPACE",

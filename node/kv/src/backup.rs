@@ -24,6 +24,7 @@ pub struct Backup {
 }
 
 impl Reader {
+    /// Starts a backup that will contain every batch applied so far, once it is ready.
     pub fn backup(&self) -> Backup {
         let snapshotter = self.shared.log.snapshotter();
         let at_least = snapshotter.newest_mark().applied.index;
@@ -52,13 +53,20 @@ impl Backup {
 pub enum Imported {
     /// With its place within its revision. Version 0 is a deletion. They come oldest first.
     Version(KeyValue, u32),
+    /// The revision at which the source store was last compacted.
     Compacted(u64),
+    /// A lease, which is imported as active and so restarts with its full TTL.
     Lease {
+        /// The ID by which imported keys refer to the lease.
         id: LeaseId,
+        /// The granted TTL, in seconds.
         ttl: u64,
     },
+    /// Whether auth is enabled, and the auth revision.
     Auth(AuthStatus),
+    /// A user name with that user's password hash and roles.
     User(String, User),
+    /// A role name with that role's permissions.
     Role(String, Vec<Permission>),
 }
 
@@ -69,6 +77,7 @@ pub struct Import {
 }
 
 impl Import {
+    /// Opens the revision log in `dir` for an import, creating it if it does not exist.
     pub fn begin(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<Self, Fatal> {
         let (log, opened) = RevisionLog::open(disk, dir, options, &mut |_| {})?;
         Ok(Self {
@@ -77,6 +86,7 @@ impl Import {
         })
     }
 
+    /// Appends one item. It is not guaranteed to be durable until [`Import::flush`] returns.
     pub fn add(&mut self, imported: Imported) -> Result<(), Fatal> {
         match imported {
             Imported::Version(kv, sub) => _ = self.log.append(&record(&kv, sub)),
@@ -101,6 +111,7 @@ impl Import {
         Ok(())
     }
 
+    /// Makes all items added so far durable. Call it after the last item.
     pub fn flush(&mut self) -> Result<(), Fatal> {
         self.mark.applied.index = self.mark.applied.index.next();
         self.log.mark(self.mark);

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use std::ops::ControlFlow::{self, Break, Continue};
 
+/// The maximum number of children in one [`Page`].
 pub const CHILDREN_MAX: usize = 1_000;
 /// A page ends behind the key that takes it beyond this.
 const PAGE_BYTES: usize = 256 << 10;
@@ -25,26 +26,35 @@ const READ_WORK: usize = 64;
 /// Which page is wanted.
 #[derive(Clone, Debug, Default)]
 pub struct Browse {
+    /// The prefix that all listed keys share. Empty selects all keys.
     pub prefix: Bytes,
     /// The `next` of the page before.
     pub from: Bytes,
     /// 0, and whatever is too much, means [`CHILDREN_MAX`].
     pub limit: usize,
+    /// The revision to read at. 0 or less selects the current revision.
     pub revision: Revision,
 }
 
+/// One page of a key listing or of search results.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Page {
+    /// The revision that was read. Request it for later pages to get a consistent listing.
     pub revision: Revision,
+    /// The results in key order. Can be empty even if more pages follow.
     pub children: Vec<Child>,
+    /// The [`Browse::from`] value for the next page, or `None` on the last page.
     pub next: Option<Bytes>,
 }
 
+/// One entry of a [`Page`]: a single key, or a prefix that groups keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Child {
     /// Of a folder: the prefix of all that is in it.
     pub key: Bytes,
+    /// Whether this entry groups all keys under a prefix that ends in the delimiter.
     pub is_folder: bool,
+    /// The number of visible keys in this entry: 1 for a key, a lower bound if `is_partial`.
     pub keys: u64,
     /// On disk, older versions not counted.
     pub bytes: u64,

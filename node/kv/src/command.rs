@@ -35,17 +35,22 @@ pub const TXN_ITEMS_MAX: usize = 1 << 16;
 pub struct RequestId {
     /// The member (or one life of it) that took the request.
     pub member: u64,
+    /// Distinguishes the requests that have the same `member`.
     pub counter: u64,
 }
 
+/// The payload of a Raft log entry: an operation, its origin and its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     /// When its leader proposed it, ms since 1970; 0 until then.
     pub stamp_ms: u64,
+    /// Identifies the request, so that the proposing member can return the result to its caller.
     pub request: RequestId,
+    /// The client or member that sent the request, recorded as the author of its changes.
     pub caller: Caller,
     /// Written last, and only if there are any.
     pub credentials: Option<Credentials>,
+    /// The operation that every member applies.
     pub op: Op,
 }
 
@@ -56,26 +61,39 @@ pub fn stamp(command: &mut Arc<[u8]>, unix_ms: u64) {
     }
 }
 
+/// An operation on the replicated state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Nothing; moves the applied index.
     Noop,
+    /// Creates or overwrites one key.
     Put(Put),
+    /// Deletes all keys in a range, in one revision.
     DeleteRange(DeleteRange),
+    /// Runs a transaction atomically, creating at most one revision.
     Txn(Txn),
+    /// Discards the history before a revision.
     Compact(Compact),
+    /// Changes the member list or a member's attributes.
     Member(MemberOp),
     /// Announce the version that every member runs at least, as `major.minor`.
     ClusterVersion(String),
+    /// Grants, renews, revokes or checkpoints leases.
     Lease(LeaseOp),
+    /// Changes users or roles, or enables or disables auth.
     Auth(AuthOp),
+    /// Registers an auth token on every member.
     Login(Login),
+    /// Raises or disarms an alarm.
     Alarm {
+        /// The alarm's kind and the affected member.
         alarm: Alarm,
+        /// True to raise the alarm, false to disarm it.
         raised: bool,
     },
 }
 
+/// A request to discard old key versions, as in etcd's `CompactionRequest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compact {
     /// Versions that are neither newest at this revision nor newer go.
@@ -90,27 +108,37 @@ pub struct Compact {
 pub enum MemberOp {
     /// Give the cluster its identity and first members. Once per cluster.
     Bootstrap {
+        /// The IDs of the new cluster.
         cluster: ClusterInfo,
+        /// The cluster's initial members.
         members: Vec<Member>,
     },
     /// A new member, not started yet: its name is empty until it publishes itself, unless given.
     Add(Member),
+    /// Promotes a learner to a voting member.
     Promote {
+        /// The ID of the learner to promote.
         id: u64,
     },
     /// The member is gone for good; its ID never returns.
     Remove {
+        /// The ID of the member to remove.
         id: u64,
     },
     /// New peer URLs.
     Update {
+        /// The ID of the member to update.
         id: u64,
+        /// The URLs that replace the current ones. No other member may be using any of them.
         peer_urls: Vec<String>,
     },
     /// A started member tells its name and client URLs.
     Publish {
+        /// The ID of the publishing member. A member may publish only its own attributes.
         id: u64,
+        /// The member's name. A non-empty name shows that the member has started.
         name: String,
+        /// The URLs that the member advertises to clients.
         client_urls: Vec<String>,
     },
 }
@@ -120,16 +148,24 @@ pub enum MemberOp {
 pub enum OpKind {
     /// Nothing, or something of the cluster's own.
     Internal,
+    /// A put outside a transaction.
     Put,
+    /// A delete outside a transaction.
     DeleteRange,
+    /// A transaction, counted once however many operations it has.
     Txn,
+    /// A compaction of the key history.
     Compact,
+    /// Any [`MemberOp`], or a Raft membership change.
     Member,
+    /// The creation of a lease.
     LeaseGrant,
+    /// An explicit lease revocation. Lease expiry counts as `Internal`.
     LeaseRevoke,
 }
 
 impl Op {
+    /// Returns the category under which this operation is counted in metrics.
     pub const fn kind(&self) -> OpKind {
         match self {
             Self::Lease(LeaseOp::Grant { .. }) => OpKind::LeaseGrant,
@@ -149,29 +185,41 @@ impl Op {
     }
 }
 
+/// The outcome of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
+    /// The command's category, which is set even if the command was rejected.
     pub kind: OpKind,
     /// The store's revision after the command: that of the write if it changed something.
     pub revision: Revision,
+    /// The response, or the reason why every member rejected the command.
     pub result: Result<Response, Error>,
 }
 
+/// The result of a command that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
+    /// The command has no data to return.
     Done,
     /// By the entry of this index.
     LoggedIn(u64),
+    /// The result of raising or disarming an alarm.
     Alarm {
+        /// Whether the alarm was active before the command.
         was_raised: bool,
     },
     /// To a grant or a renewal.
     Lease {
+        /// The lease ID, which the store chooses if the grant specified 0.
         id: LeaseId,
+        /// The granted TTL, in seconds.
         ttl: u64,
     },
+    /// The result of an [`Op::Put`] command.
     Put(PutResult),
+    /// The result of an [`Op::DeleteRange`] command.
     DeleteRange(DeleteRangeResult),
+    /// The result of an [`Op::Txn`] command, whichever branch ran.
     Txn(TxnResult),
     /// To a compaction: in force, not yet physical.
     Compact,
@@ -191,6 +239,7 @@ impl Command {
         }
     }
 
+    /// Serializes the command as the payload of a Raft log entry.
     pub fn encode(&self) -> Arc<[u8]> {
         let mut out = Vec::with_capacity(size_hint(&self.op));
         let Self {

@@ -13,9 +13,12 @@ use std::sync::Arc;
 /// Entries looked at in one step: without a finding an entry costs a few nanoseconds.
 const SCAN_ENTRIES: usize = 8 * CHUNK_ENTRIES;
 
+/// The outcome of one [`Compactor::step`] call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pruned {
+    /// There is currently nothing to remove or rewrite.
     Idle,
+    /// The step made progress, and more work may remain.
     Worked,
     /// A long read still needs what is to be removed, or something must become durable first: try
     /// again later.
@@ -25,7 +28,9 @@ pub enum Pruned {
 /// What compaction has done since it was last asked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
+    /// The number of key versions removed from the index.
     pub removed: u64,
+    /// Whether a pass over the index was completed. Segment rewrites may still be pending.
     pub finished: bool,
 }
 
@@ -79,6 +84,7 @@ impl Compactor {
         }
     }
 
+    /// Returns the progress since the previous call and resets it.
     pub fn take_progress(&mut self) -> Progress {
         std::mem::take(&mut self.progress)
     }

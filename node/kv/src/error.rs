@@ -11,25 +11,38 @@ use quorate_storage::revision_log;
 /// refuses alike and the client may be told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
+    /// The key, or the start of the key range, is empty.
     #[error("key is not provided")]
     KeyNotProvided,
     /// `ignore_value` or `ignore_lease` on a missing key, or an empty operation in a txn.
     #[error("key not found")]
     KeyNotFound,
+    /// A put sets `ignore_value` and also has a value.
     #[error("value is provided")]
     ValueProvided,
+    /// A put sets `ignore_lease` and also has a lease.
     #[error("lease is provided")]
     LeaseProvided,
+    /// A transaction has too many compares or operations, or is nested too deeply.
     #[error("too many operations in txn request")]
     TooManyOps,
+    /// A transaction's compares and ranges would scan too many keys in total.
     #[error(
         "the compares and ranges of the txn look at more than {keys_max} keys: narrow their ranges, or split it"
     )]
-    TooManyKeys { keys_max: u64 },
+    TooManyKeys {
+        /// The limit: the number of keys in the store, but at least 100,000.
+        keys_max: u64,
+    },
+    /// A transaction's ranges would return too much data in total.
     #[error(
         "the ranges of the txn answer with more than {bytes_max} bytes: narrow them, or ask for keys only"
     )]
-    AnswerTooLarge { bytes_max: u64 },
+    AnswerTooLarge {
+        /// The limit in bytes: the store's size in use, but at least 64 MiB.
+        bytes_max: u64,
+    },
+    /// One branch of a transaction puts a key twice, or both puts and deletes it.
     #[error("duplicate key given in txn request")]
     DuplicateKey,
     /// Sort order or target outside the enumeration.
@@ -37,29 +50,47 @@ pub enum Error {
     InvalidSortOption,
     /// Read below, or compaction at or below, the compacted revision.
     #[error("required revision has been compacted (compacted up to {compacted})")]
-    Compacted { compacted: Revision },
+    Compacted {
+        /// The compacted revision, which is the oldest one that can still be read.
+        compacted: Revision,
+    },
+    /// A read or compaction specifies a revision that the store has not reached.
     #[error("required revision is a future revision (the store is at {current})")]
-    FutureRevision { current: Revision },
+    FutureRevision {
+        /// The store's current revision.
+        current: Revision,
+    },
+    /// The lease was never granted, has expired or was revoked.
     #[error("requested lease not found")]
     LeaseNotFound,
+    /// A grant specifies a lease ID that is already in use.
     #[error("lease already exists")]
     LeaseExists,
+    /// A permission check or an auth change failed.
     #[error("auth: {0:?}")]
     Auth(AuthError),
+    /// The request exceeds the quota or the alarm limit, or a `NOSPACE` alarm blocks it.
     #[error("database space exceeded")]
     NoSpace,
+    /// A `CORRUPT` alarm blocks the request.
     #[error("corrupt cluster")]
     Corrupt,
+    /// The member to add has the ID of a current member.
     #[error("member ID already exist")]
     MemberIdExists,
+    /// The member to add has the ID of a removed member. IDs are never reused.
     #[error("this member ID was removed and never returns")]
     MemberIdRemoved,
+    /// Another member already uses one of the peer URLs.
     #[error("Peer URLs already exists")]
     PeerUrlExists,
+    /// No current member has this ID.
     #[error("member not found")]
     MemberNotFound,
+    /// The member to promote is already a voting member.
     #[error("can only promote a learner member")]
     NotLearner,
+    /// A bootstrap command reached a cluster that already has an identity or members.
     #[error("the cluster is bootstrapped already")]
     AlreadyBootstrapped,
     /// This member cannot read its own history; others may. From readers only: while applying,
@@ -83,16 +114,26 @@ impl From<revision_log::Error> for Error {
 /// The member must stop: it cannot say what the others do. Never answered to a client.
 #[derive(Debug, thiserror::Error)]
 pub enum Fatal {
+    /// A committed entry cannot be decoded: it is damaged, or a newer version wrote it.
     #[error(
         "entry {index} cannot be read ({reason}): this member is older than the one that wrote it, or the entry is damaged; install the version the other members run"
     )]
-    UnreadableCommand { index: u64, reason: DecodeError },
+    UnreadableCommand {
+        /// The entry's index in the Raft log.
+        index: u64,
+        /// The error that the decoder reported.
+        reason: DecodeError,
+    },
+    /// The membership record in the revision log cannot be decoded.
     #[error("the membership data cannot be read ({0}): install the version that wrote it")]
     UnreadableMembers(DecodeError),
+    /// A record of a revision's author cannot be decoded.
     #[error("the authors of the history cannot be read ({0}): install the version that wrote them")]
     UnreadableAuthors(DecodeError),
+    /// A stored lease, alarm, user, role or auth status cannot be decoded.
     #[error("a lease, user or role cannot be read ({0}): install the version that wrote it")]
     UnreadableRow(DecodeError),
+    /// The revision log cannot be opened, read or written.
     #[error(transparent)]
     Log(#[from] revision_log::Error),
 }

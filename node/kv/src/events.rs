@@ -48,13 +48,17 @@ impl Event {
 
 /// What one record of the history says.
 pub enum Write {
+    /// A put or a deletion of a single key.
     Key(Event),
     /// [`Cursor::expand`] makes events of it.
     Range(RangeDeletion),
 }
 
+/// The deletion of a key range, stored as one record however many keys it removed.
 pub struct RangeDeletion {
+    /// The key range that was deleted.
     pub interval: Interval,
+    /// The number of keys that the deletion removed.
     pub keys: u64,
     sub: u32,
 }
@@ -97,6 +101,7 @@ impl Reader {
 }
 
 impl Cursor {
+    /// Returns the revision just before the one that [`Cursor::advance`] reads next.
     pub fn revision(&self) -> Revision {
         Revision(self.revision)
     }

@@ -11,9 +11,12 @@ use super::types::Revision;
 use quorate_storage::revision_log::Pin;
 use std::ops::ControlFlow;
 
+/// A hash of the key history, as in etcd's `HashKVResponse`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
+    /// The CRC-32C of all key versions up to `hash_revision` that compaction retains.
     pub hash: u32,
+    /// The latest revision that the hash covers.
     pub hash_revision: Revision,
     /// The compacted revision it was computed with; -1 if never compacted.
     pub compact_revision: Revision,

@@ -12,6 +12,7 @@ use quorate_base::codec::codec;
 use quorate_raft::LogIndex;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The replicated state of one lease, without its attached keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// As granted, in seconds.
@@ -22,20 +23,26 @@ pub struct Lease {
     pub written: LogIndex,
 }
 
+/// A replicated change to one or more leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseOp {
     /// With ID 0 one is chosen.
     Grant {
+        /// The requested lease ID, or 0 to let the store choose one.
         id: LeaseId,
+        /// The time to live, in seconds.
         ttl: u64,
     },
+    /// Deletes the lease, and all keys attached to it in one revision.
     Revoke(LeaseId),
     /// Makes it active.
     Renew(LeaseId),
     /// The leader says how many ms remain of these: they become idle, or expire at 0. It had
     /// applied the log up to `seen`, and is not believed about a lease that was changed later.
     Checkpoint {
+        /// The leader's applied index when it measured the remaining times.
         seen: LogIndex,
+        /// The remaining time of each lease, in milliseconds. 0 expires the lease.
         remaining: Vec<(LeaseId, u64)>,
     },
 }
@@ -52,6 +59,7 @@ codec! {
 }
 
 impl Lease {
+    /// Returns the granted TTL in milliseconds, saturating at `u64::MAX`.
     pub const fn ttl_ms(&self) -> u64 {
         self.ttl.saturating_mul(1000)
     }

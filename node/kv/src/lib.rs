@@ -7,7 +7,6 @@
 //! Reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`, `range`,
 //! `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`, `auth`,
 //! `access`.
-#![allow(missing_docs)]
 
 mod access;
 mod alarms;

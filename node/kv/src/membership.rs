@@ -9,12 +9,14 @@ use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_raft::{MemberId, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// One cluster member, as etcd's `MemberList` call reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     /// Its identity; never 0.
     pub id: u64,
     /// Its name; empty until it has started and published itself.
     pub name: String,
+    /// The URLs at which other members reach this member.
     pub peer_urls: Vec<String>,
     /// Where clients reach it; empty until published.
     pub client_urls: Vec<String>,
@@ -34,6 +36,7 @@ impl Member {
     }
 }
 
+/// The cluster's identity, which is assigned at bootstrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterInfo {
     /// Identity of this one history; all zero before the bootstrap.
@@ -42,9 +45,12 @@ pub struct ClusterInfo {
     pub id: u64,
 }
 
+/// The replicated membership data: cluster identity, current members and removed IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
+    /// The identity of the cluster that these members belong to.
     pub cluster: ClusterInfo,
+    /// All current voters and learners, by member ID.
     pub members: BTreeMap<u64, Member>,
     /// IDs that were removed and never return.
     pub removed: BTreeSet<u64>,
@@ -63,10 +69,12 @@ codec! {
 }
 
 impl Members {
+    /// Returns a copy of all current members, ordered by ID.
     pub fn list(&self) -> Vec<Member> {
         self.members.values().cloned().collect()
     }
 
+    /// Returns whether the cluster has an identity or at least one member.
     pub fn is_bootstrapped(&self) -> bool {
         self.cluster.uuid != [0; 16] || !self.members.is_empty()
     }
@@ -211,12 +219,14 @@ impl Members {
         }
     }
 
+    /// Serializes the membership data, starting with a format version byte.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![FORMAT];
         self.write(&mut out);
         out
     }
 
+    /// Parses the output of [`Members::encode`]. Fails on malformed input or an unknown format.
     pub fn decode(input: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Reader::new(input, ITEMS_MAX);
         from.format("membership format", FORMAT)?;

@@ -15,11 +15,18 @@ pub enum Inadmissible {
     /// This version cannot read it, so others might not either.
     #[error("it cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
+    /// The encoded command exceeds the size limit.
     #[error("it has {bytes} bytes, and the limit is {bytes_max}")]
-    TooLarge { bytes: usize, bytes_max: usize },
+    TooLarge {
+        /// The size of the encoded command.
+        bytes: usize,
+        /// The largest size that this member accepts, in bytes.
+        bytes_max: usize,
+    },
     /// A change of the membership travels as a call, which the leader checks.
     #[error("it changes the membership, which only the leader may propose")]
     Membership,
+    /// The command is a lease checkpoint, which only the leader may propose.
     #[error("it says what remains of leases, which only the leader knows")]
     Checkpoint,
     /// A member publishes its own name and addresses only.

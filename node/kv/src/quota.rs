@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 const ALARMS_MAX: usize = 256;
 /// Charged for every put beside its key and value, in bytes.
 const PUT_OVERHEAD_BYTES: u64 = 256;
+/// The quota cost of one lease grant, in bytes.
 pub const LEASE_BYTES: u64 = 64;
 
 /// What `op` may add to the store, in bytes; 0 for what is always allowed, however full it is.
@@ -49,6 +50,7 @@ pub fn check(cost_bytes: u64, sizes: Sizes, quota_bytes: u64) -> Result<(), Erro
     }
 }
 
+/// Returns the quota cost of a put in bytes: its key, its value and a fixed overhead.
 pub fn put_cost(put: &Put) -> u64 {
     PUT_OVERHEAD_BYTES + put.key.len() as u64 + put.value.len() as u64
 }

@@ -32,6 +32,7 @@ impl Reader {
         Self { shared }
     }
 
+    /// Returns the latest revision applied on this member, which may lag behind the leader's.
     pub fn revision(&self) -> Revision {
         Revision(self.shared.state.read().revision)
     }
@@ -46,10 +47,12 @@ impl Reader {
         self.shared.state.read().pruned >= revision.0
     }
 
+    /// Returns the number of keys that currently exist, excluding deleted keys.
     pub fn keys_total(&self) -> u64 {
         self.shared.state.read().index.live()
     }
 
+    /// Returns the revision log's sizes, which are reported as `db_size` and `db_size_in_use`.
     pub fn sizes(&self) -> Sizes {
         // Counted, they would keep a full store from making the revision that frees them.
         let (sizes, spared_bytes) = (
@@ -68,30 +71,37 @@ impl Reader {
         self.shared.log.damage().map(str::to_owned)
     }
 
+    /// Returns a snapshot of the membership data that this member has applied.
     pub fn members(&self) -> Arc<Members> {
         self.shared.members.load_full()
     }
 
+    /// Returns a snapshot of the users, roles and auth status that this member has applied.
     pub fn auth(&self) -> Arc<Auth> {
         self.shared.auth.load_full()
     }
 
+    /// Returns the active alarms, ordered by kind and then by member ID.
     pub fn alarms(&self) -> Vec<Alarm> {
         self.shared.state.read().alarms.iter().copied().collect()
     }
 
+    /// Returns a lease, or `None` if it was never granted, has expired or was revoked.
     pub fn lease(&self, id: LeaseId) -> Option<Lease> {
         self.shared.state.read().leases.get(id)
     }
 
+    /// Returns all leases, ordered by ID.
     pub fn leases(&self) -> Vec<(LeaseId, Lease)> {
         self.shared.state.read().leases.all()
     }
 
+    /// Returns the keys attached to a lease in key order. An unknown lease has no keys.
     pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
         self.shared.state.read().leases.keys(id).cloned().collect()
     }
 
+    /// Returns up to `limit` lease IDs in ascending order, starting at `from` inclusive.
     pub fn lease_ids(&self, from: LeaseId, limit: usize) -> Vec<LeaseId> {
         self.shared
             .state
@@ -102,6 +112,7 @@ impl Reader {
             .collect()
     }
 
+    /// Returns the first `limit` keys attached to a lease, in key order.
     pub fn first_lease_keys(&self, id: LeaseId, limit: usize) -> Vec<Bytes> {
         let state = self.shared.state.read();
         state.leases.keys(id).take(limit).cloned().collect()

@@ -34,6 +34,7 @@ use quorate_storage::revision_log::{
 };
 use std::sync::Arc;
 
+/// The state machine's single writer, which applies committed Raft entries in log order.
 pub struct Store {
     shared: Arc<Shared>,
     log: RevisionLog,
@@ -104,6 +105,7 @@ impl Store {
         std::mem::replace(&mut self.shared, rest)
     }
 
+    /// Returns the term and index of the last applied Raft entry.
     pub fn applied(&self) -> EntryId {
         self.applied
     }
@@ -118,6 +120,7 @@ impl Store {
         self.digest.0
     }
 
+    /// Returns a handle that other threads can use to read while commands are applied.
     pub fn reader(&self) -> Reader {
         Reader::new(Arc::clone(&self.shared))
     }
@@ -127,6 +130,7 @@ impl Store {
         Compactor::new(Arc::clone(&self.shared), self.log.compactor())
     }
 
+    /// Returns the underlying revision log, which the member flushes and snapshots.
     pub fn log(&self) -> &RevisionLog {
         &self.log
     }
@@ -243,6 +247,9 @@ impl Store {
         Ok(self.log.flush_all()?)
     }
 
+    /// Ends a batch of applied entries by recording the applied position and digest in the log.
+    ///
+    /// This does not sync the log. After a crash, the store resumes from the last durable batch.
     pub fn end_batch(&mut self) {
         self.log.mark(AppliedMark {
             applied: self.applied,

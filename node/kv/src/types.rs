@@ -121,30 +121,40 @@ pub struct KeyValue {
     pub lease: LeaseId,
 }
 
+/// The sort direction of a range result, as in etcd's `RangeRequest.SortOrder`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
     /// Key order, unless another target is named: then ascending by it.
     #[default]
     None,
+    /// Returns keys with the smallest sort target first.
     Ascend,
+    /// Returns keys with the largest sort target first.
     Descend,
     /// A number outside etcd's enumeration; refused by [`crate::validate`], in etcd's order.
     Unknown,
 }
 
+/// The field that a range result is sorted by, as in etcd's `RangeRequest.SortTarget`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
+    /// Sorts by key, compared bytewise.
     #[default]
     Key,
+    /// Sorts by the number of puts since the key was created.
     Version,
+    /// Sorts by the revision that created the key.
     Create,
+    /// Sorts by the revision that last modified the key.
     Mod,
+    /// Sorts by value, compared bytewise.
     Value,
     /// A number outside etcd's enumeration; refused by [`crate::validate`].
     Unknown,
 }
 
 impl SortOrder {
+    /// Converts etcd's protobuf enum number. An undefined number becomes `Unknown`.
     pub fn from_wire(number: i32) -> Self {
         match number {
             0 => Self::None,
@@ -156,6 +166,7 @@ impl SortOrder {
 }
 
 impl SortTarget {
+    /// Converts etcd's protobuf enum number. An undefined number becomes `Unknown`.
     pub fn from_wire(number: i32) -> Self {
         match number {
             0 => Self::Key,
@@ -232,10 +243,12 @@ impl RangeRequest {
     }
 }
 
+/// The result of a [`RangeRequest`], as in etcd's `RangeResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResult {
     /// The store's revision when it was read, also when an older one was asked for.
     pub revision: Revision,
+    /// The matching key-value pairs in the requested order. Empty with `count_only`.
     pub kvs: Vec<KeyValue>,
     /// Whether the limit cut something off.
     pub more: bool,
@@ -271,8 +284,10 @@ impl Put {
     }
 }
 
+/// The result of a [`Put`], as in etcd's `PutResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PutResult {
+    /// The overwritten key-value pair. `None` if the key is new or `prev_kv` was not requested.
     pub prev_kv: Option<KeyValue>,
 }
 
@@ -285,8 +300,10 @@ pub struct DeleteRange {
     pub prev_kv: bool,
 }
 
+/// The result of a [`DeleteRange`], as in etcd's `DeleteRangeResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteRangeResult {
+    /// The number of keys that were deleted.
     pub deleted: i64,
     /// What they held, in key order, if asked for.
     pub prev_kvs: Vec<KeyValue>,

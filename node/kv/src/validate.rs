@@ -11,6 +11,7 @@ use super::types::{
 };
 use std::collections::BTreeSet;
 
+/// Checks that a range request has a non-empty key and known sort options.
 pub fn range(request: &RangeRequest) -> Result<(), Error> {
     interval(&request.interval)?;
     if request.sort_order == SortOrder::Unknown || request.sort_target == SortTarget::Unknown {
@@ -19,6 +20,7 @@ pub fn range(request: &RangeRequest) -> Result<(), Error> {
     Ok(())
 }
 
+/// Checks that a put has a key, and no value or lease that it also asks to ignore.
 pub fn put(request: &Put) -> Result<(), Error> {
     if request.key.is_empty() {
         return Err(Error::KeyNotProvided);
@@ -32,6 +34,7 @@ pub fn put(request: &Put) -> Result<(), Error> {
     Ok(())
 }
 
+/// Checks that a delete request has a non-empty key.
 pub fn delete_range(request: &DeleteRange) -> Result<(), Error> {
     interval(&request.interval)
 }

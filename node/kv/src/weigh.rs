@@ -13,19 +13,23 @@ use std::ops::ControlFlow;
 /// Memory that a key takes in an answer besides its record.
 const KEY_BYTES: u64 = 128;
 
+/// The estimated cost of building the response to a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weight {
+    /// The number of keys scanned, including those that a filter excludes.
     pub keys: u64,
     /// Bytes that are held at once.
     pub bytes: u64,
 }
 
 impl Weight {
+    /// The largest weight. As a bound, it lets counting run to the end.
     pub const MAX: Self = Self {
         keys: u64::MAX,
         bytes: u64::MAX,
     };
 
+    /// Returns whether neither `keys` nor `bytes` exceeds its value in `bound`.
     #[must_use]
     pub fn is_within(self, bound: Self) -> bool {
         self.keys <= bound.keys && self.bytes <= bound.bytes

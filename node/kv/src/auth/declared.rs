@@ -11,6 +11,7 @@ use std::fmt;
 #[derive(Clone, Default)]
 #[cfg_attr(test, derive(Debug))]
 pub struct Declared {
+    /// Whether auth should be enabled. Unlike the other fields, this one is always enforced.
     pub enabled: bool,
     /// Root's password.
     pub root: Option<String>,
@@ -20,10 +21,13 @@ pub struct Declared {
     pub roles: Option<BTreeMap<String, Vec<Permission>>>,
 }
 
+/// The desired state of one user.
 #[derive(Clone, Default)]
 #[cfg_attr(test, derive(Debug))]
 pub struct DeclaredUser {
+    /// The password, or its hash once hashed. `None` for a user that has only a certificate.
     pub password: Option<String>,
+    /// The names of the user's roles. Any other role is revoked from the user.
     pub roles: BTreeSet<String>,
 }
 

@@ -15,8 +15,10 @@ use quorate_base::codec::codec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
+/// An immutable snapshot of all users, all roles and the auth status.
 #[derive(Debug, Default)]
 pub struct Auth {
+    /// Whether auth is enabled, and the current auth revision.
     pub status: AuthStatus,
     users: BTreeMap<String, Account>,
     /// Permissions in the order of their first keys.
@@ -53,15 +55,18 @@ fn require(holds: bool, error: AuthError) -> Result<(), AuthError> {
 }
 
 impl Auth {
+    /// Returns the user with this name, or [`AuthError::UserNotFound`].
     pub fn user(&self, name: &str) -> Result<&User, AuthError> {
         let account = self.users.get(name).ok_or(AuthError::UserNotFound)?;
         Ok(&account.user)
     }
 
+    /// Returns the names of all users in ascending order.
     pub fn user_names(&self) -> Vec<String> {
         self.users.keys().cloned().collect()
     }
 
+    /// Returns a role's permissions ordered by start key, or [`AuthError::RoleNotFound`].
     pub fn role(&self, name: &str) -> Result<&[Permission], AuthError> {
         Ok(self.roles.get(name).ok_or(AuthError::RoleNotFound)?)
     }

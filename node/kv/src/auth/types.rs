@@ -14,29 +14,38 @@ pub type TokenDigest = [u8; 32];
 /// Who a caller has proved to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
+    /// The name of the authenticated user.
     pub user: Arc<str>,
     /// The auth revision at which the password was checked; `None` for a certificate.
     pub revision: Option<u64>,
 }
 
+/// A user's stored password hash and roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// By bcrypt; `None` for a user who has only a certificate.
     pub hash: Option<String>,
     /// The auth revision that set the password. Older tokens are void.
     pub since: u64,
+    /// The names of the roles granted to the user.
     pub roles: BTreeSet<String>,
 }
 
+/// A role's access to one key range, as in etcd's `authpb.Permission`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permission {
+    /// The keys that the permission covers.
     pub interval: Interval,
+    /// Whether the role may read and watch these keys.
     pub reads: bool,
+    /// Whether the role may put and delete these keys.
     pub writes: bool,
 }
 
+/// The cluster-wide auth state, which etcd's `AuthStatus` call reports in part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuthStatus {
+    /// Whether requests are checked against users and roles.
     pub enabled: bool,
     /// Counts the changes, as etcd does.
     pub revision: u64,
@@ -54,41 +63,68 @@ impl Default for AuthStatus {
     }
 }
 
+/// A replicated change to users, roles or the auth status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthOp {
+    /// Enables auth. The `root` user must exist and have the `root` role.
     Enable,
+    /// Disables auth and invalidates all tokens. Does nothing if auth is already disabled.
     Disable,
+    /// Creates a user without roles, like etcd's `UserAdd`.
     AddUser {
+        /// The new user's name, which must not be empty or in use.
         user: String,
+        /// The bcrypt hash of the password, or `None` for a user that has only a certificate.
         hash: Option<String>,
     },
+    /// Deletes a user, like etcd's `UserDelete`.
     DeleteUser {
+        /// The user to delete. It must not be `root` while auth is enabled.
         user: String,
     },
+    /// Changes a password and invalidates the user's tokens, like etcd's `UserChangePassword`.
     SetPassword {
+        /// The name of an existing user.
         user: String,
+        /// The bcrypt hash of the new password. Ignored if the user was added without a password.
         hash: String,
     },
+    /// Grants a role to a user. Does nothing if the user already has the role.
     GrantRole {
+        /// The name of an existing user.
         user: String,
+        /// The role to grant. It must exist, unless it is `root`.
         role: String,
     },
+    /// Revokes a role from a user. The `root` user cannot lose `root` while auth is enabled.
     RevokeRole {
+        /// The name of an existing user.
         user: String,
+        /// The role to revoke, which the user must have.
         role: String,
     },
+    /// Creates a role without permissions, like etcd's `RoleAdd`.
     AddRole {
+        /// The new role's name, which must not be empty or in use.
         role: String,
     },
+    /// Deletes a role and revokes it from every user.
     DeleteRole {
+        /// The role to delete. It must not be `root` while auth is enabled.
         role: String,
     },
+    /// Grants a permission to a role, like etcd's `RoleGrantPermission`.
     Permit {
+        /// The name of an existing role.
         role: String,
+        /// The permission to grant. It replaces any that the role has for the same key range.
         permission: Permission,
     },
+    /// Revokes a permission from a role, like etcd's `RoleRevokePermission`.
     Forbid {
+        /// The name of an existing role.
         role: String,
+        /// The permission's key range, exactly as it was granted.
         interval: Interval,
     },
 }
@@ -96,27 +132,42 @@ pub enum AuthOp {
 /// Makes a token known to all members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
+    /// The digest by which members recognize the token.
     pub token: TokenDigest,
+    /// The user that the token authenticates, and the auth revision of the login.
     pub credentials: Credentials,
     /// How long it lasts without being used.
     pub ttl_ms: u64,
 }
 
+/// The reason why an auth change or a permission check failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthError {
+    /// A new user's name is empty, or a request has no credentials while auth is enabled.
     UserNameEmpty,
+    /// A new role's name is empty.
     RoleNameEmpty,
+    /// A user with this name already exists.
     UserExists,
+    /// No user has this name.
     UserNotFound,
+    /// A role with this name already exists.
     RoleExists,
+    /// No role has this name.
     RoleNotFound,
+    /// The user does not have the role to be revoked.
     RoleNotGranted,
+    /// The role has no permission for exactly the key range to be revoked.
     PermissionNotGranted,
+    /// Auth cannot be enabled because the `root` user does not exist.
     RootUserMissing,
+    /// Auth cannot be enabled because the `root` user lacks the `root` role.
     RootRoleMissing,
     /// It would lock root out, or its interval is empty.
     InvalidChange,
+    /// The token is no longer valid, for example because the user's password has changed.
     InvalidToken,
+    /// The user lacks the required permission, or a certificate names an unknown user.
     Denied,
 }
 
