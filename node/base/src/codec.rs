@@ -22,42 +22,70 @@ use std::sync::Arc;
 /// Lists within lists: deeper ones are refused.
 pub const DEPTH_MAX: usize = 129;
 
+/// The reason why bytes could not be decoded as a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The input ends within a field, or claims more bytes than it has.
     #[error("it ends within the field at byte {at}")]
-    Truncated { at: usize },
+    Truncated {
+        /// The offset of the incomplete field, in bytes from the start of the input.
+        at: usize,
+    },
     /// A number that names no variant or version that this program knows.
     #[error("unknown {what} {number} at byte {at}")]
     Unknown {
+        /// The type or format that the number belongs to, for the error message.
         what: &'static str,
+        /// The unrecognized variant or version number.
         number: u64,
+        /// The offset of the number, in bytes from the start of the input.
         at: usize,
     },
     /// A number larger than its field.
     #[error("the number at byte {at} is too large")]
-    Overlong { at: usize },
+    Overlong {
+        /// The offset of the number, in bytes from the start of the input.
+        at: usize,
+    },
     /// More lists within lists, or more items, than any such value may have.
     #[error("too many nested items at byte {at}")]
-    TooMany { at: usize },
+    TooMany {
+        /// The offset of the list that exceeds the limit, in bytes from the start of the input.
+        at: usize,
+    },
+    /// The value is well formed but exceeds a size limit of its type.
     #[error("it has {what}")]
-    TooLarge { what: &'static str },
+    TooLarge {
+        /// A description of the excess, which completes the message "it has ...".
+        what: &'static str,
+    },
+    /// A string field is not valid UTF-8.
     #[error("the text at byte {at} is not UTF-8")]
-    Text { at: usize },
+    Text {
+        /// The offset of the string's length prefix, in bytes from the start of the input.
+        at: usize,
+    },
     /// A set or map that is not in ascending order.
     #[error("the items at byte {at} are not in order")]
-    Order { at: usize },
+    Order {
+        /// The offset of the set or map, in bytes from the start of the input.
+        at: usize,
+    },
+    /// This many bytes remain after a value that must be the last one in the input.
     #[error("{0} bytes follow the end")]
     Trailing(usize),
 }
 
 /// A value that can be written as bytes and read back.
 pub trait Codec: Sized {
+    /// Appends the encoding of this value to `out`.
     fn write(&self, out: &mut Vec<u8>);
 
+    /// Decodes one value and advances the reader past it. Fails on malformed input.
     fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError>;
 }
 
+/// Returns the encoding of `value` in a new buffer.
 pub fn encoded(value: &impl Codec) -> Vec<u8> {
     let mut out = Vec::new();
     value.write(&mut out);
@@ -97,6 +125,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Decodes the next value and leaves any bytes after it unread.
     pub fn read<T: Codec>(&mut self) -> Result<T, DecodeError> {
         T::read(self)
     }
@@ -123,14 +152,17 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the bytes that have not been read yet, without consuming them.
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
+    /// Returns the number of bytes consumed so far.
     pub const fn position(&self) -> usize {
         self.len - self.rest.len()
     }
 
+    /// Consumes one byte. Fails with [`DecodeError::Truncated`] at the end of the input.
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         let at = self.position();
         let (byte, rest) = self
@@ -141,6 +173,7 @@ impl<'a> Reader<'a> {
         Ok(*byte)
     }
 
+    /// Consumes the next `count` bytes. Fails with [`DecodeError::Truncated`] if fewer remain.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let at = self.position();
         let (taken, rest) = self

@@ -14,6 +14,7 @@ use std::fmt;
 /// One start of a data directory, as told to one peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct PeerStart {
+    /// The start counter of the data directory, which increases each time it is opened.
     pub incarnation: u64,
     /// Random, new at every start: tells two processes on copies of one directory apart.
     pub boot_nonce: u64,
@@ -26,9 +27,11 @@ pub struct PeerStart {
 pub struct PeerIncarnation {
     /// What the peer's data directory is called between the two; told to nobody else.
     pub directory: [u8; 16],
+    /// The start of that directory under which the peer's process runs.
     pub start: PeerStart,
 }
 
+/// This member's current start and directory secret, from which each peer's view is derived.
 #[derive(Clone, Copy)]
 pub struct OwnIncarnation {
     secret: [u8; 16],
@@ -56,6 +59,7 @@ impl fmt::Debug for OwnIncarnation {
 }
 
 impl OwnIncarnation {
+    /// Combines the data directory's secret with the counter and random nonce of this start.
     pub const fn new(secret: [u8; 16], incarnation: u64, boot_nonce: u64) -> Self {
         Self {
             secret,
@@ -64,6 +68,7 @@ impl OwnIncarnation {
         }
     }
 
+    /// Returns the identity that this member presents to the member with ID `peer`.
     pub fn told_to(&self, peer: u64) -> PeerIncarnation {
         PeerIncarnation {
             directory: self.digest(b"directory", peer, 0, 0),

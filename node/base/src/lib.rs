@@ -2,7 +2,6 @@
 //! values that every layer uses.
 //!
 //! The `sim` feature adds a simulated disk and lets the simulator schedule threads and locks.
-#![allow(missing_docs)]
 
 pub mod caller;
 pub mod codec;

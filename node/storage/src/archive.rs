@@ -11,7 +11,9 @@ use sha2::{Digest, Sha256};
 use std::io::Read;
 use std::sync::Arc;
 
+/// The first eight bytes of a snapshot file, which identify its format.
 pub const ARCHIVE_MAGIC: [u8; 8] = *b"QUORATE1";
+/// The block size to which a snapshot file is padded before its SHA-256, as etcdctl requires.
 pub const ARCHIVE_ALIGN_BYTES: u64 = 512;
 
 /// The file of a snapshot, piece by piece.
@@ -25,6 +27,7 @@ pub struct Archive {
 }
 
 impl Archive {
+    /// Prepares to stream `snapshot` as a file. Chunks are read from disk only when requested.
     pub fn new(snapshot: Snapshot) -> Self {
         let manifest = snapshot.manifest();
         let length = (manifest.len() as u64).to_le_bytes();

@@ -15,50 +15,87 @@ pub enum Error {
         "cannot {action} {path}: {source}. The member must stop: after such an error a retry could report success for data that is gone"
     )]
     Io {
+        /// The operation that failed, as a verb for the message, such as "sync".
         action: &'static str,
+        /// The file or directory on which the operation failed.
         path: String,
+        /// The error that the operating system returned.
         source: io::Error,
     },
     /// A read failed; nothing is known to be damaged.
     #[error("cannot read {path}: {source}")]
-    Read { path: String, source: io::Error },
+    Read {
+        /// The file or directory that could not be read.
+        path: String,
+        /// The underlying I/O error of the failed read.
+        source: io::Error,
+    },
     /// An earlier error was fatal; nothing more is written.
     #[error(
         "storage stopped after an earlier error and takes nothing more; restart the member: {first}"
     )]
-    Stopped { first: String },
+    Stopped {
+        /// The message of the fatal error that stopped storage.
+        first: String,
+    },
     /// There is no room for another segment. Nothing was written, nothing is promised.
     #[error(
         "no space for another {bytes} bytes at {path}. Nothing was written; free some space, then writes are taken again"
     )]
-    NoSpace { path: String, bytes: u64 },
+    NoSpace {
+        /// The directory of the log that needs the space.
+        path: String,
+        /// The number of additional bytes that were needed.
+        bytes: u64,
+    },
     /// A single record or field is larger than the format holds. Nothing was written.
     #[error("{what} has {bytes} bytes, and at most {bytes_max} can be stored. Nothing was written")]
     TooLarge {
+        /// A description of the oversized item, such as "an entry".
         what: &'static str,
+        /// The size that the item would have needed.
         bytes: usize,
+        /// The largest size that can be stored for such an item.
         bytes_max: usize,
     },
     /// Another process uses the directory.
     #[error("data directory {path:?} is in use by {}. Stop that process, or use another directory. Nothing was changed", holder_text(*.holder))]
-    Locked { path: String, holder: Option<u32> },
+    Locked {
+        /// The data directory whose lock is already held.
+        path: String,
+        /// The process ID recorded in the lock file, or `None` if it cannot be read.
+        holder: Option<u32>,
+    },
     /// Others may read or write the directory.
     #[error(
         "data directory {path:?} has mode {mode:04o}; others than its owner must have no access. Run: chmod 700 {path:?}. Nothing was changed"
     )]
-    TooOpen { path: String, mode: u32 },
+    TooOpen {
+        /// The data directory whose permissions are too broad.
+        path: String,
+        /// The directory's current permission bits, such as `0o755`.
+        mode: u32,
+    },
     /// The directory holds data, but not of this program, or of a version it cannot read.
     #[error("data directory {path:?} {found}. {remedy} Nothing was changed")]
     Foreign {
+        /// The rejected data directory, or the offending file in it.
         path: String,
+        /// A description of the problem, worded to follow the path in the message.
         found: String,
+        /// Instructions for the administrator, in complete sentences.
         remedy: &'static str,
     },
     /// What this member once promised cannot be known any more: it must not take part again.
     #[error(
         "{path:?}: {why}. This member may have voted or acknowledged what is lost, so it must not take part again under its old ID: remove it from the cluster and add a new member with an empty directory. Nothing was changed"
     )]
-    LostPromise { path: String, why: String },
+    LostPromise {
+        /// The file or directory whose content is missing or damaged.
+        path: String,
+        /// A description of the missing or damaged state.
+        why: String,
+    },
     /// Bytes are not what was written. The member rebuilds from a snapshot of a peer; a single
     /// voter has none and must restore a backup.
     #[error(
@@ -66,11 +103,13 @@ pub enum Error {
          rebuild this member from a peer's snapshot or restore a backup"
     )]
     Corrupt {
+        /// The file in which the damage was found.
         path: String,
         /// Its segment number, 0 when it is not a segment.
         segment: u32,
         /// Where, in bytes from the start of the file.
         offset: u64,
+        /// The part of the file that is damaged, such as "frame header".
         what: &'static str,
     },
     /// The file was written by another version of Quorate.
@@ -78,26 +117,48 @@ pub enum Error {
         "{path} has format version {found}, and this program reads {known}; use the version that wrote it"
     )]
     Version {
+        /// The file whose format version is not supported.
         path: String,
+        /// The format version recorded in the file.
         found: u16,
+        /// The format version that this binary reads and writes.
         known: u16,
     },
     /// The location is of a segment that compaction removed: look the key up again, under a
     /// [`super::revision_log::Pin`].
     #[error("segment {segment} was compacted away; look the key up again")]
-    Moved { segment: u32 },
+    Moved {
+        /// The number of the segment that no longer exists.
+        segment: u32,
+    },
     /// Background work could not be done, for lack of space perhaps. Nothing has changed.
     #[error("background work gave up and changed nothing: {cause}; it is tried again")]
-    Aborted { cause: String },
+    Aborted {
+        /// The message of the error that interrupted the work.
+        cause: String,
+    },
     /// A chunk of a snapshot is not what its manifest says; ask for it again.
     #[error("snapshot chunk {number} refused: {what}; send it again")]
-    ChunkRefused { number: u32, what: &'static str },
+    ChunkRefused {
+        /// The index of the chunk in the snapshot, starting at 0.
+        number: u32,
+        /// The reason why the chunk was rejected.
+        what: &'static str,
+    },
     /// A snapshot or its manifest cannot be used at all.
     #[error("snapshot refused: {what}; start a new transfer")]
-    SnapshotRefused { what: &'static str },
+    SnapshotRefused {
+        /// The reason why the snapshot was rejected.
+        what: &'static str,
+    },
     /// A snapshot was asked to be installed, and chunks are missing.
     #[error("snapshot is not complete: chunk {first} and {missing} in all are missing")]
-    SnapshotIncomplete { first: u32, missing: u32 },
+    SnapshotIncomplete {
+        /// The index of the first missing chunk.
+        first: u32,
+        /// The total number of missing chunks, including the first.
+        missing: u32,
+    },
 }
 
 fn holder_text(holder: Option<u32>) -> String {

@@ -23,13 +23,16 @@ const LOG_DIR: &str = "wal";
 /// Begins the name of the directory that holds what a removed member has left.
 const DISPLACED_PREFIX: &str = "displaced-";
 
+/// The cluster and member that a data directory belongs to, as recorded in its identity file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
+    /// The 128-bit identifier that all members of the cluster share.
     pub cluster_uuid: [u8; 16],
     /// The same in etcd's 64 bits.
     pub cluster_id: u64,
     /// Which member; never reused.
     pub member_id: MemberId,
+    /// The random ID chosen when the data directory was created. It also identifies the WAL.
     pub directory_id: [u8; 16],
     /// Which start of this directory; grows with each, and never goes back.
     pub incarnation: u64,
@@ -45,9 +48,12 @@ pub struct Identity {
     pub recovering: bool,
 }
 
+/// The membership state in which [`DataDir::open`] found a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opened {
+    /// The directory has not bootstrapped or joined a cluster yet.
     Unjoined,
+    /// The directory belongs to this member, which may since have been removed or become stale.
     Member(Identity),
 }
 
@@ -100,6 +106,7 @@ pub(crate) enum Copies {
     Newer(u8),
 }
 
+/// An open data directory. It holds the directory's exclusive lock until it is dropped.
 pub struct DataDir {
     disk: Arc<dyn Disk>,
     file: Twin<IdentityRecord>,
@@ -190,6 +197,7 @@ impl DataDir {
         Ok((dir, opened))
     }
 
+    /// Returns the member's identity, or `None` if the directory is not part of a cluster yet.
     pub fn identity(&self) -> Option<Identity> {
         member_identity(self.file.current())
     }
@@ -205,6 +213,7 @@ impl DataDir {
         self.file.current().owner
     }
 
+    /// Returns the directory's start counter, which increases each time it is opened.
     pub const fn incarnation(&self) -> u64 {
         self.record().incarnation
     }
@@ -215,6 +224,7 @@ impl DataDir {
         self.boot_nonce
     }
 
+    /// Returns the secret, counter and nonce with which this start identifies itself to peers.
     pub const fn life(&self) -> OwnIncarnation {
         let record = self.record();
         OwnIncarnation::new(record.secret, record.incarnation, self.boot_nonce)

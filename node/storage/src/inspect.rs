@@ -19,13 +19,17 @@ use std::fmt;
 /// What [`inspect`] found. Prints as an aligned table, and serializes for `--output json`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
+    /// The path of the data directory that was inspected.
     pub directory: String,
+    /// The content and condition of the identity file.
     pub identity: IdentityReport,
+    /// The stored Raft term and vote, and the condition of their two copies.
     pub vote: VoteReport,
     /// Everything before it is known to have been synced (`segment+offset`).
     pub watermark: String,
     /// What the copy of the watermark outside the segments says, when it is good.
     pub watermark_copy: Option<String>,
+    /// The segments that belong to the WAL, oldest first.
     pub segments: Vec<SegmentReport>,
     /// Files of segments that are no longer part of the log.
     pub leftovers: Vec<String>,
@@ -33,41 +37,60 @@ pub struct Report {
     pub base: String,
     /// The last whole entry (`term/index`).
     pub last: String,
+    /// The number of intact, contiguous entries after `base`.
     pub entries: u64,
+    /// The highest log index that the WAL records as committed, or 0 for none.
     pub commit: u64,
     /// Log indexes in doubt.
     pub damaged: Vec<DamagedRange>,
     /// Whole entries behind damage.
     pub salvaged: u64,
+    /// The condition of the WAL as a whole, which determines how a start recovers it.
     pub verdict: Verdict,
+    /// The reason why a start would reject the WAL, or `None` if it would open it.
     pub refused: Option<String>,
 }
 
+/// The content and condition of a data directory's identity file.
 #[derive(Clone, Debug, Serialize)]
 pub struct IdentityReport {
     /// `unjoined`, `member`, `removed`, `missing`, `damaged` or `newer format`.
     pub state: &'static str,
     /// Whether both copies are good and equal.
     pub copies_equal: bool,
+    /// The cluster's UUID in hexadecimal, or `None` without a readable member identity.
     pub cluster_uuid: Option<String>,
+    /// The etcd cluster ID in hexadecimal, or `None` without a readable member identity.
     pub cluster_id: Option<String>,
+    /// The etcd member ID in hexadecimal, or `None` without a readable member identity.
     pub member_id: Option<String>,
+    /// The directory's ID in hexadecimal, or `None` if the identity file is unusable.
     pub directory_id: Option<String>,
+    /// The directory's start counter, or `None` if the identity file is unusable.
     pub incarnation: Option<u64>,
 }
 
+/// The stored Raft term and vote, and whether a start would accept them.
 #[derive(Clone, Debug, Serialize)]
 pub struct VoteReport {
+    /// The condition of the two copies of the vote file.
     pub slots: SlotsFound,
+    /// The term in the latest valid copy, or `None` if neither copy is valid.
     pub term: Option<u64>,
+    /// The hexadecimal ID of the member voted for in `term`, or `None` if no vote is recorded.
     pub vote: Option<String>,
+    /// The label of the recovery rule that matched, such as "term and vote are good".
     pub judged: &'static str,
+    /// The action that a start would choose under that rule.
     pub verdict: SlotsVerdict,
 }
 
+/// The content and condition of one WAL segment file.
 #[derive(Clone, Debug, Serialize)]
 pub struct SegmentReport {
+    /// The file name within the WAL directory, such as `00000001.wal`.
     pub file: String,
+    /// The length of the file, including preallocated space that is still unused.
     pub bytes: u64,
     /// `continues`, `reset`, `resume`, or `unknown` without a good header.
     pub start: &'static str,
@@ -75,10 +98,13 @@ pub struct SegmentReport {
     pub records: u64,
     /// Whole records behind the first bad position.
     pub later_records: u64,
+    /// The log index of the first entry among `records`, or `None` if there is no entry.
     pub first: Option<u64>,
+    /// The log index of the last entry among `records`, or `None` if there is no entry.
     pub last: Option<u64>,
     /// Where the good records end.
     pub end: u32,
+    /// Whether this is the last segment of the WAL or an earlier one.
     pub place: Place,
     /// How the table judges it; `sealed` for a segment that ends as it should.
     pub judged: &'static str,

@@ -3,7 +3,6 @@
 //! Everything goes through [`quorate_base::env::Disk`]. Must not know: the network, what commands
 //! mean.
 //! The bytes are described in `docs/on-disk-format.md`.
-#![allow(missing_docs)]
 
 pub mod archive;
 mod error;

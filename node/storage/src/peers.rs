@@ -23,24 +23,36 @@ const PEER_BYTES: usize = 56;
 const PEERS_MAX: usize = 1024;
 const SEEDS_BYTES_MAX: usize = 64 << 10;
 
+/// The result of comparing the incarnation a peer presents with the one recorded for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerDecision {
+    /// The peer presents the start that is already recorded, so nothing needs to be written.
     Accept,
     /// A later start of a directory that was seen: record it durably, then go on.
     AcceptNew,
     /// Nothing was ever seen of it. Whoever it is must be found out before it is recorded.
     Unseen,
+    /// The peer contradicts the recorded incarnation and must be rejected for this reason.
     Refuse(PeerRefusal),
 }
 
+/// The reason why a peer's data directory is not accepted under its member ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerRefusal {
     /// Another directory was known under this member ID.
     OtherDirectory,
     /// A later start was seen: the disk has gone back, or this is an old connection.
-    OlderStart { seen: PeerStart, claimed: u64 },
+    OlderStart {
+        /// The latest start recorded for the peer.
+        seen: PeerStart,
+        /// The lower start counter that the peer presented.
+        claimed: u64,
+    },
     /// Another process claims the same start: the directory was copied.
-    CopiedDirectory { seen: PeerStart },
+    CopiedDirectory {
+        /// The recorded start, which has the same counter but a different boot nonce.
+        seen: PeerStart,
+    },
 }
 
 impl fmt::Display for PeerRefusal {
@@ -204,10 +216,12 @@ impl PeersSeen {
         Ok(PeerDecision::AcceptNew)
     }
 
+    /// Returns the latest start recorded for `peer`, or `None` if there is no record of it.
     pub fn start_of(&self, peer: MemberId) -> Option<PeerStart> {
         self.kept().seen.get(&peer).map(|life| life.start)
     }
 
+    /// Returns whether the list is at its limit, so that no additional peer can be recorded.
     pub fn is_full(&self) -> bool {
         self.kept().seen.len() >= PEERS_MAX
     }

@@ -29,6 +29,7 @@ pub(crate) enum Flaw {
     Gap,
 }
 
+/// The position of a segment in the WAL, which determines whether it can have a torn end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
@@ -38,8 +39,10 @@ pub enum Place {
     Earlier,
 }
 
+/// The facts about the first invalid position in a WAL segment, as input to [`judge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
+    /// Whether the segment is the last one of the WAL or an earlier one.
     pub place: Place,
     /// What is at its first bad position p.
     pub(crate) flaw: Flaw,
@@ -49,9 +52,11 @@ pub struct Evidence {
     pub(crate) was_synced: bool,
 }
 
+/// The condition of a WAL or one of its segments at startup, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
+    /// Only preallocated zeros follow the last valid record, so nothing needs repair.
     CleanEnd,
     /// The end was never synced, so never acknowledged: it is cut off.
     Torn,
@@ -70,13 +75,16 @@ impl fmt::Display for Verdict {
     }
 }
 
+/// A rule in [`ROWS`] that maps a pattern of [`Evidence`] to a [`Verdict`].
 #[derive(Debug)]
 pub struct Row {
+    /// A short name for the case, which `quorate wal inspect` prints.
     pub label: &'static str,
     place: Option<Place>,
     flaws: &'static [Flaw],
     later_record: Option<bool>,
     was_synced: Option<bool>,
+    /// The verdict for a segment that matches this rule.
     pub verdict: Verdict,
 }
 
@@ -181,12 +189,14 @@ impl Row {
     }
 }
 
+/// Returns the one rule in [`ROWS`] that matches `evidence`.
 pub fn judge(evidence: &Evidence) -> &'static Row {
     ROWS.iter()
         .find(|row| row.matches(evidence))
         .expect("the table has a row for every combination: a test goes through all of them")
 }
 
+/// The condition of the two on-disk copies of the Raft term and vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SlotsFound {
@@ -198,9 +208,11 @@ pub enum SlotsFound {
     OneBad,
     /// None is good, and there is a file.
     BothBad,
+    /// Neither of the two files exists.
     Missing,
 }
 
+/// The action to perform at startup, given the condition of the stored term and vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SlotsVerdict {

@@ -36,6 +36,7 @@ pub trait Clock: Send + Sync {
     }
 }
 
+/// A future that completes after the duration passed to [`Clock::timer`].
 pub type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// What the work comes to, or `None` when it takes longer than `duration`.
@@ -54,12 +55,17 @@ pub async fn within<T>(
 
 /// Randomness: unpredictable from outside in production, a seeded sequence in simulation.
 pub trait Rng: Send {
+    /// Returns the next 64 uniformly distributed random bits.
     fn next_u64(&mut self) -> u64;
 }
 
+/// The disk, clock and random source of a member, either real or simulated.
 pub struct Environment {
+    /// The file tree whose root is the member's data directory.
     pub disk: Arc<dyn Disk>,
+    /// The source of monotonic time, wall-clock time and timers.
     pub clock: Arc<dyn Clock>,
+    /// The source of random numbers, which is seeded in a simulation.
     pub rng: Box<dyn Rng>,
 }
 
@@ -69,10 +75,13 @@ pub trait Network: Send + Sync {
     fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>>;
     /// Where `host:port` is. Asks the resolver, so it may take a while.
     fn resolve(&self, authority: &str) -> io::Result<Vec<SocketAddr>>;
+    /// Opens a connection to `to`. Fails if it is not established within `timeout`.
     fn connect(&self, to: SocketAddr, timeout: Duration) -> io::Result<Arc<dyn Socket>>;
 }
 
+/// A bound socket that accepts incoming connections, returned by [`Network::listen`].
 pub trait Listener: Send {
+    /// Returns the bound address, including the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
     /// Waits for a caller.
     fn accept(&self) -> io::Result<(Arc<dyn Socket>, SocketAddr)>;
@@ -88,6 +97,7 @@ pub trait Socket: Send + Sync {
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize>;
     /// Longest wait of a read, which then fails with `WouldBlock` or `TimedOut`.
     fn set_read_timeout(&self, timeout: Duration) -> io::Result<()>;
+    /// Sets how long a write may block before it fails with `WouldBlock` or `TimedOut`.
     fn set_write_timeout(&self, timeout: Duration) -> io::Result<()>;
     /// The connection is lost when the other end has confirmed nothing for so long.
     fn set_silence_max(&self, silence: Duration) -> io::Result<()>;
@@ -111,6 +121,7 @@ impl io::Write for &dyn Socket {
     }
 }
 
+/// The access that [`Disk::open`] requests, and whether it creates the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Open for reading and writing; `NotFound` when absent.
@@ -123,14 +134,17 @@ pub enum OpenMode {
     OpenOrCreate,
 }
 
+/// The size and free space of the volume that holds a [`Disk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
+    /// The capacity of the volume, counting both used and free space.
     pub total_bytes: u64,
     /// Bytes that may still be allocated.
     pub free_bytes: u64,
 }
 
 impl Space {
+    /// The space of a volume without a size limit, such as some in-memory file systems.
     pub const ENDLESS: Self = Self {
         total_bytes: u64::MAX,
         free_bytes: u64::MAX,
@@ -148,6 +162,7 @@ pub trait Disk: Send + Sync {
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file's name. Content stays readable through files already open.
     fn remove(&self, path: &str) -> io::Result<()>;
+    /// Adds `to` as a second name for the file `from`. Fails with `AlreadyExists` if `to` exists.
     fn hard_link(&self, from: &str, to: &str) -> io::Result<()>;
     /// Creates one directory, for its owner only; one that exists already is left as it is.
     fn create_dir(&self, path: &str) -> io::Result<()>;
@@ -160,9 +175,11 @@ pub trait Disk: Send + Sync {
     /// # Errors
     /// Those of the device; as with a file, a failed sync must not be retried and trusted.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+    /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &str) -> io::Result<bool>;
     /// Permission bits of a file or directory (`0o700`).
     fn mode(&self, path: &str) -> io::Result<u32>;
+    /// Returns the capacity and free space of the volume that holds the root directory.
     fn space(&self) -> io::Result<Space>;
     /// How a path of this disk is called in messages for people.
     fn display(&self, path: &str) -> String;
@@ -196,7 +213,9 @@ pub trait File: Send + Sync {
     fn allocate_zeroed(&self, len: u64) -> io::Result<()>;
     /// Cuts or extends (with a hole) the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Returns the file's length in bytes, including writes that are not synced yet.
     fn len(&self) -> io::Result<u64>;
+    /// Returns whether the file's length is zero.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

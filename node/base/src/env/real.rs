@@ -22,6 +22,7 @@ const DIR_MODE: u32 = 0o700;
 const ZEROS_BYTES: usize = 256 * 1024;
 const RANDOM_BYTES: usize = 512;
 
+/// A [`Clock`] that reads the operating system's monotonic and wall clocks.
 #[derive(Debug)]
 pub struct SystemClock {
     start: Instant,
@@ -61,6 +62,7 @@ fn saturating(duration: Duration, unit: impl Fn(&Duration) -> u128) -> u64 {
     u64::try_from(unit(&duration)).unwrap_or(u64::MAX)
 }
 
+/// An [`Rng`] that reads from `/dev/urandom` through a small buffer.
 #[derive(Debug)]
 pub struct SystemRng {
     source: std::fs::File,
@@ -69,6 +71,7 @@ pub struct SystemRng {
 }
 
 impl SystemRng {
+    /// Opens `/dev/urandom` and fills the buffer. Fails if the device cannot be opened or read.
     pub fn open() -> io::Result<Self> {
         let source = std::fs::File::open("/dev/urandom")?;
         let mut rng = Self {
@@ -119,6 +122,7 @@ pub fn raise_descriptor_limit() -> u64 {
     in_force.unwrap_or(u64::MAX)
 }
 
+/// A [`Disk`] backed by a directory in the operating system's file system.
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,

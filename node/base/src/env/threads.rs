@@ -66,6 +66,7 @@ pub async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     tokio::task::spawn_blocking(work).await.ok()
 }
 
+/// Blocks the current thread for `duration`, which is simulated time in a simulation.
 pub fn sleep(duration: Duration) {
     #[cfg(feature = "sim")]
     if let Some(scheduler) = simulated::scheduler() {

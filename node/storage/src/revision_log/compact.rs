@@ -32,8 +32,10 @@ use quorate_base::env::OpenMode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The outcome of one call to [`Compactor::step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compacted {
+    /// No segment is currently worth rewriting.
     Idle,
     /// Something was done; there is more.
     Worked,
@@ -44,9 +46,13 @@ pub enum Compacted {
 /// A version of a key that stands elsewhere now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moved<'a> {
+    /// The key whose record was copied to a new segment.
     pub key: &'a [u8],
+    /// The revision that identifies this version of the key.
     pub mod_rev: Revision,
+    /// The record's location in the segment that is being replaced.
     pub from: Location,
+    /// The record's location in the rewritten segment.
     pub to: Location,
 }
 

@@ -68,6 +68,7 @@ use shared::{MarkPoint, Shared, note_row};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// The segment size, memory limit and flush settings of a [`RevisionLog`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// A segment is sealed at the first mark beyond this many bytes; on a small volume earlier.
@@ -100,15 +101,18 @@ impl Default for Options {
 /// A snapshot that a peer's data came from, kept with it (D3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed {
+    /// The last applied state that the snapshot contains.
     pub mark: AppliedMark,
     /// The opaque bytes that the sender gave along (the encoded snapshot meta).
     pub meta: Vec<u8>,
 }
 
+/// The state that [`RevisionLog::open`] recovered, in addition to the records it reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
     /// The last complete mark; the WAL is replayed from there.
     pub mark: AppliedMark,
+    /// The snapshot most recently installed into this log, or `None` if there was none.
     pub installed: Option<Installed>,
 }
 
@@ -124,8 +128,10 @@ pub struct Sizes {
     pub dead_always: u64,
 }
 
+/// The outcome of one call to [`RevisionLog::flush_step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flushed {
+    /// No batch is ready: all are durable, or the remaining ones must wait for the WAL.
     Idle,
     /// Something was written and synced; there may be more.
     Worked,
@@ -230,10 +236,12 @@ impl RevisionLog {
         });
     }
 
+    /// Reads the record at `location` under a temporary pin. Fails as [`Pin::read`] does.
     pub fn read(&self, location: Location) -> Result<Stored, Error> {
         self.reader().pin().read(location)
     }
 
+    /// Returns a handle that reads records from any thread.
     pub fn reader(&self) -> LogReader {
         LogReader::new(Arc::clone(&self.shared))
     }
@@ -300,6 +308,7 @@ impl RevisionLog {
         self.shared.failure.get().map(String::as_str)
     }
 
+    /// Returns the log's total and in-use sizes, in bytes.
     pub fn sizes(&self) -> Sizes {
         self.shared.sizes()
     }

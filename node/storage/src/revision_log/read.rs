@@ -48,10 +48,12 @@ impl LogReader {
         self.shared.note_dead(location);
     }
 
+    /// Returns the log's total and in-use sizes, in bytes.
     pub fn sizes(&self) -> Sizes {
         self.shared.sizes()
     }
 
+    /// Returns a handle that creates snapshots of this log from any thread.
     pub fn snapshotter(&self) -> Snapshotter {
         Snapshotter::new(Arc::clone(&self.shared))
     }

@@ -103,6 +103,7 @@ impl SnapshotReceiver {
         Ok(receiver)
     }
 
+    /// Returns the last applied state that the incoming snapshot contains.
     pub fn mark(&self) -> AppliedMark {
         self.contents.mark
     }
@@ -112,6 +113,7 @@ impl SnapshotReceiver {
         &self.contents.meta
     }
 
+    /// Returns the numbers of the chunks that are still needed, in ascending order.
     pub fn missing(&self) -> impl Iterator<Item = u32> + '_ {
         let all = self.parts.iter().flat_map(|part| part.present.iter());
         (0..)

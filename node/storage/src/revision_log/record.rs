@@ -10,6 +10,7 @@ use std::fmt;
 /// Position of a change in history: etcd's revision, and the order within it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
+    /// The store revision that clients see. All changes of one transaction share it.
     pub main: u64,
     /// Order within one transaction, from 0.
     pub sub: u32,
@@ -53,16 +54,19 @@ impl Location {
         Self { segment, slot, len }
     }
 
+    /// Returns the number of the segment that holds the record.
     #[must_use]
     pub const fn segment(self) -> u32 {
         self.segment
     }
 
+    /// Returns the record's offset in bytes from the start of its segment file.
     #[must_use]
     pub const fn offset(self) -> u64 {
         self.slot as u64 * frame::ALIGN_BYTES
     }
 
+    /// Returns the record's size on disk, including its header and padding.
     #[must_use]
     pub const fn disk_bytes(self) -> u32 {
         self.len
@@ -87,9 +91,11 @@ pub enum MetaKind {
     Membership = 1,
     /// Cluster-wide values: version, UUID.
     Cluster = 2,
+    /// Granted leases, with one row per lease ID.
     Lease = 3,
     /// Users, roles, and whether auth is on.
     Auth = 4,
+    /// Active alarms such as `NOSPACE`, with one row per alarm type and member.
     Alarm = 5,
     /// Who has changed something, by number.
     Author = 6,
@@ -120,20 +126,33 @@ pub struct AppliedMark {
     pub digest: u64,
 }
 
+/// A change to the state machine, as appended to the revision log or read back from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Record<'a> {
+    /// A new version of a key, written by a put.
     Put {
+        /// The key that was written, as the client sent it.
         key: &'a [u8],
+        /// The complete value of this version, which may be empty.
         value: &'a [u8],
+        /// The revision at which the key was last created: etcd's `create_revision`.
         create: u64,
+        /// The revision of this put. Its main part is etcd's `mod_revision`.
         mod_rev: Revision,
+        /// The number of puts since the key was last created, starting at 1: etcd's `version`.
         version: u64,
+        /// The ID of the lease attached to the key, or 0 for none.
         lease: i64,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
     },
+    /// A tombstone that records the deletion of a single key.
     Delete {
+        /// The key that no longer exists as of `mod_rev`.
         key: &'a [u8],
+        /// The revision at which the key was deleted.
         mod_rev: Revision,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
     },
     /// The end of all keys that existed in an interval.
@@ -144,17 +163,25 @@ pub enum Record<'a> {
         end: &'a [u8],
         /// How many keys ended.
         keys: u64,
+        /// The revision at which the keys were deleted.
         mod_rev: Revision,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
     },
+    /// A compaction of the key history, as requested through etcd's `Compact` call.
     Compaction {
+        /// The compaction revision. Earlier revisions can no longer be read.
         revision: u64,
+        /// A time and author, packed as in a put, or 0 if none is recorded.
         made: u64,
     },
     /// An opaque row of the state machine. The newest of each kind and key survives compaction.
     Meta {
+        /// The table that the row belongs to.
         kind: MetaKind,
+        /// The key that identifies the row within its table.
         key: &'a [u8],
+        /// The encoded row. Empty content deletes the row.
         bytes: &'a [u8],
     },
 }
@@ -166,20 +193,34 @@ pub enum Record<'a> {
 /// visitor applies the last compaction once the visit has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovered<'a> {
+    /// A version of a key, without its value; see [`Record::Put`].
     Put {
+        /// The key that was written, as the client sent it.
         key: &'a [u8],
+        /// The revision at which the key was last created: etcd's `create_revision`.
         create: u64,
+        /// The revision of this put. Its main part is etcd's `mod_revision`.
         mod_rev: Revision,
+        /// The number of puts since the key was last created, starting at 1: etcd's `version`.
         version: u64,
+        /// The ID of the lease attached to the key, or 0 for none.
         lease: i64,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
+        /// The length of the value in bytes.
         value_len: u32,
+        /// The location from which the full record, including the value, can be read.
         location: Location,
     },
+    /// A tombstone for a single key; see [`Record::Delete`].
     Delete {
+        /// The key that no longer exists as of `mod_rev`.
         key: &'a [u8],
+        /// The revision at which the key was deleted.
         mod_rev: Revision,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
+        /// The location of the tombstone in the log.
         location: Location,
     },
     /// The end of all keys that existed in an interval; see [`Record::DeleteRange`].
@@ -188,18 +229,27 @@ pub enum Recovered<'a> {
         start: &'a [u8],
         /// The first key behind it; empty when there is none.
         end: &'a [u8],
+        /// The revision at which the keys were deleted.
         mod_rev: Revision,
+        /// The time (Unix milliseconds, upper 48 bits) and author number (lower 16) of the change.
         made: u64,
+        /// The location of the one record that covers all of the deleted keys.
         location: Location,
     },
+    /// A compaction of the key history; see [`Record::Compaction`].
     Compaction {
+        /// The compaction revision. Earlier revisions can no longer be read.
         revision: u64,
+        /// A time and author, packed as in a put, or 0 if none is recorded.
         made: u64,
     },
     /// An opaque row; the last one of each kind and key counts.
     Meta {
+        /// The table that the row belongs to.
         kind: MetaKind,
+        /// The key that identifies the row within its table.
         key: &'a [u8],
+        /// The encoded row. Empty content means that the row was deleted.
         bytes: &'a [u8],
     },
 }
@@ -216,6 +266,7 @@ impl Stored {
         Self { frame, header }
     }
 
+    /// Decodes the record, borrowing its key and value from this buffer.
     pub fn record(&self) -> Record<'_> {
         frame::decode_record(&self.header, self.body())
             .expect("Stored is made only from frames whose body was decoded before")

@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering;
 /// A place that cannot be read so many times in a row is damaged, though nothing was read.
 const FAILURES_MAX: u32 = 3;
 
+/// The outcome of a call to [`Scrubber::step`] that found no damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
     /// So many bytes were read and are whole; there is more.
@@ -29,6 +30,7 @@ pub enum Scrubbed {
     Finished,
 }
 
+/// A background check that rereads sealed segments step by step and verifies their checksums.
 pub struct Scrubber {
     shared: Arc<Shared>,
     /// Segments read in this pass, by nonce.

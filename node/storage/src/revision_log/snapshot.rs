@@ -183,6 +183,7 @@ pub(super) fn id_of(manifest: &[u8]) -> SnapshotId {
     )
 }
 
+/// A handle that creates snapshots of a revision log from any thread. It is cheap to clone.
 #[derive(Clone)]
 pub struct Snapshotter {
     shared: Arc<Shared>,
@@ -385,6 +386,7 @@ struct Inner {
 }
 
 impl Snapshot {
+    /// Returns the snapshot's ID, which is derived from the digest of its manifest.
     pub fn id(&self) -> SnapshotId {
         self.inner.id
     }
@@ -394,6 +396,7 @@ impl Snapshot {
         self.inner.contents.mark
     }
 
+    /// Returns the encoded manifest, which a receiver needs before it can accept any chunk.
     pub fn manifest(&self) -> Bytes {
         self.inner.manifest.clone()
     }

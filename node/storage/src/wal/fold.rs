@@ -14,6 +14,7 @@ use quorate_raft::{Entry, EntryId, LogIndex, SnapshotMeta, Term};
 /// Log indexes whose content is in doubt: this member may have held and acknowledged them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct DamagedRange {
+    /// The first log index in the range, inclusive.
     #[serde(serialize_with = "index")]
     pub from: LogIndex,
     /// The last one; `None` when nothing readable follows.

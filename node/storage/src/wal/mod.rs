@@ -44,6 +44,7 @@ use std::sync::Arc;
 
 const VOTE_FILE: &str = "vote";
 const WATERMARK_FILE: &str = "watermark";
+/// The default length of a WAL segment file: 16 MiB.
 pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
 pub(crate) const SEGMENT_BYTES_MIN: u32 = 8192;
@@ -54,6 +55,7 @@ const COPY_EVERY_SYNCS: u32 = 64;
 /// Every segment keeps room for its seal.
 const SEAL_BYTES: u32 = record_bytes(0) as u32;
 
+/// The identity and segment size with which a [`Wal`] is opened.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
     /// Which log this is: the data directory's ID. Bytes of another one never validate.
@@ -68,6 +70,7 @@ pub struct WalOptions {
 }
 
 impl WalOptions {
+    /// Returns options with the default segment size, for a directory that was never a member.
     pub const fn new(log_id: [u8; 16], incarnation: u64) -> Self {
         Self {
             log_id,
@@ -86,6 +89,7 @@ impl Small for Position {
     const MAGIC: [u8; 7] = *b"QRT-MRK";
 }
 
+/// An open write-ahead log, which stores a member's Raft entries, term and vote.
 pub struct Wal {
     options: WalOptions,
     files: Files,
@@ -295,10 +299,12 @@ impl Wal {
         self.stamp.synced
     }
 
+    /// Returns the position of the next record. Earlier records may not be durable yet.
     pub const fn end(&self) -> Position {
         self.end
     }
 
+    /// Returns the Raft term and vote that were saved last.
     pub const fn hard_state(&self) -> HardState {
         self.slots.current().content
     }
@@ -313,10 +319,12 @@ impl Wal {
         self.repairing
     }
 
+    /// Returns the number of segments in the log, excluding spare files kept for reuse.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
+    /// Returns the number of record bytes written to segments since the log was opened.
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
     }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 /// What was found on disk. All of it is durable now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
+    /// The Raft term and vote that were saved last, or the default for a new log.
     pub hard_state: HardState,
     /// Where the log begins: the entry before the first one, and the membership in force there.
     /// `None` for a log that begins with index 1.

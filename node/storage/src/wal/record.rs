@@ -22,7 +22,9 @@ pub const PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 /// A place in the log: segment, and offset in it. Ordered as the log is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
+    /// The segment's number, which is also its file name in hexadecimal.
     pub segment: u32,
+    /// The offset in bytes from the start of the segment file.
     pub offset: u32,
 }
 

@@ -8,6 +8,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A [`Network`] that uses the operating system's resolver and TCP, with `TCP_NODELAY` set.
 #[derive(Clone, Copy, Debug)]
 pub struct RealNetwork;
 

@@ -31,6 +31,7 @@ pub enum Fault {
     WriteIsLost,
     /// A write lands this many bytes further on in the same file.
     WriteIsMisdirected(u64),
+    /// A read succeeds but returns only half of the bytes that it could have.
     ShortRead,
     /// A read fails with an IO error, after so many that do not.
     ReadFails(u64),
@@ -50,7 +51,9 @@ pub enum Loss {
 /// Cost of operations in simulated time, in nanoseconds. All zero by default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Latency {
+    /// The cost of each operation that changes a file or a directory.
     pub write_ns: u64,
+    /// The cost of each sync of a file or a directory.
     pub sync_ns: u64,
     /// Added to either with a uniform draw below this.
     pub jitter_ns: u64,
@@ -141,12 +144,14 @@ pub struct Image {
     names: BTreeMap<String, Node>,
 }
 
+/// An in-memory [`Disk`] that simulates crashes and I/O faults. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
 }
 
 impl SimDisk {
+    /// Creates an empty disk with unlimited space. `seed` determines all of its random choices.
     pub fn new(seed: u64) -> Self {
         let names = BTreeMap::from([(String::new(), Node::Dir)]);
         let state = State {
@@ -171,6 +176,7 @@ impl SimDisk {
         }
     }
 
+    /// Returns a handle to this same disk as a [`Disk`] trait object.
     pub fn door(&self) -> Arc<dyn Disk> {
         Arc::new(self.clone())
     }
@@ -214,10 +220,12 @@ impl SimDisk {
         state.close_all();
     }
 
+    /// Returns whether any injected fault has yet to occur.
     pub fn has_fault(&self) -> bool {
         !self.lock().faults.is_empty()
     }
 
+    /// Queues a fault that occurs once, at the next operation it applies to.
     pub fn inject(&self, fault: Fault) {
         self.lock().faults.push(fault);
     }
@@ -227,6 +235,7 @@ impl SimDisk {
         self.lock().faults.clear();
     }
 
+    /// Returns the number of injected faults that have occurred so far.
     pub fn faults_done(&self) -> u64 {
         self.lock().faults_done
     }
@@ -243,10 +252,12 @@ impl SimDisk {
         state.room = state.used().saturating_add(bytes);
     }
 
+    /// Sets the free space to zero if `full` is true, and removes the limit otherwise.
     pub fn set_full(&self, full: bool) {
         self.set_free_bytes(if full { 0 } else { u64::MAX });
     }
 
+    /// Sets the simulated cost of later operations, which [`SimDisk::take_cost_ns`] reports.
     pub fn set_latency(&self, latency: Latency) {
         self.lock().latency = latency;
     }
@@ -287,6 +298,7 @@ impl SimDisk {
         state.stop_after.is_some_and(|stop| state.operations > stop)
     }
 
+    /// Returns the sorted paths of all files, durable or not. Directories are omitted.
     pub fn files(&self) -> Vec<String> {
         let state = self.lock();
         let files = state.names.iter().filter(|(_, node)| **node != Node::Dir);
@@ -312,6 +324,7 @@ impl SimDisk {
         self.overwrite(path, bytes);
     }
 
+    /// Removes a file durably, without counting as an operation. A missing file is ignored.
     pub fn remove_file(&self, path: &str) {
         let mut state = self.lock();
         state.names.remove(path);
@@ -328,6 +341,7 @@ impl SimDisk {
         });
     }
 
+    /// Zeroes one sector of a file's durable content. The page cache may still hide the damage.
     pub fn zero_sector(&self, path: &str, sector: usize) {
         self.damage(path, |inode| {
             let range = sector_range(sector, inode.durable.len());
@@ -370,6 +384,7 @@ impl SimDisk {
         }
     }
 
+    /// Returns a copy of the disk's durable state, for use with [`SimDisk::restore`].
     pub fn image(&self) -> Image {
         let state = self.lock();
         let settle = |inode: &Inode| Inode {

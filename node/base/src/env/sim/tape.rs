@@ -4,12 +4,14 @@
 
 use crate::env::Rng;
 
+/// A deterministic random number generator (SplitMix64) for the choices of a simulation.
 #[derive(Clone, Debug)]
 pub struct Tape {
     state: u64,
 }
 
 impl Tape {
+    /// Creates a generator. The same `seed` always produces the same sequence.
     pub fn new(seed: u64) -> Self {
         // Neighbouring seeds must not give neighbouring tapes.
         let mut tape = Self {
@@ -35,6 +37,7 @@ impl Tape {
         self.below(1000) < per_mille
     }
 
+    /// Returns a random element of `items`, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         if items.is_empty() {
             None

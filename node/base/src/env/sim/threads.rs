@@ -13,17 +13,20 @@ use std::time::Duration;
 
 /// Who runs the threads of simulated nodes.
 pub trait Scheduler {
+    /// Starts a simulated thread named `name` that runs `work`.
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>);
     /// The thread that runs now.
     fn running(&self) -> ThreadId;
     /// Runs others until somebody wakes this thread, or so much time has passed; returns whether it
     /// was woken.
     fn rest(&self, at_most: Option<Duration>) -> bool;
+    /// Makes a thread that is blocked in [`Scheduler::rest`] runnable again.
     fn wake(&self, thread: ThreadId);
     /// Whether the process of the running thread is being ended: it joins nobody, as all end.
     fn is_ending(&self) -> bool;
 }
 
+/// The identifier that a [`Scheduler`] assigns to a simulated thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ThreadId(pub u64);
 
@@ -36,6 +39,7 @@ pub fn install(scheduler: Option<Rc<dyn Scheduler>>) {
     SCHEDULER.set(scheduler);
 }
 
+/// Returns the scheduler installed on this OS thread, or `None` outside a simulation.
 pub fn scheduler() -> Option<Rc<dyn Scheduler>> {
     SCHEDULER.with_borrow(Clone::clone)
 }
@@ -59,6 +63,7 @@ fn look_until<T>(mut attempt: impl FnMut() -> Option<T>, locked: impl FnOnce() -
     }
 }
 
+/// A mutex that lets other simulated threads run while one waits for it.
 #[derive(Debug, Default)]
 pub struct Mutex<T: ?Sized>(parking_lot::Mutex<T>);
 
@@ -70,12 +75,14 @@ pub struct MutexGuard<'a, T: ?Sized> {
 }
 
 impl<T> Mutex<T> {
+    /// Creates an unlocked mutex that protects `value`.
     pub const fn new(value: T) -> Self {
         Self(parking_lot::Mutex::new(value))
     }
 }
 
 impl<T: ?Sized> Mutex<T> {
+    /// Acquires the lock, waiting until it is free. A simulated thread polls in simulated time.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         MutexGuard {
             mutex: self,
@@ -83,6 +90,7 @@ impl<T: ?Sized> Mutex<T> {
         }
     }
 
+    /// Acquires the lock without waiting, or returns `None` if it is held.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         self.0.try_lock().map(|held| MutexGuard {
             mutex: self,
@@ -105,25 +113,30 @@ impl<T: ?Sized> DerefMut for MutexGuard<'_, T> {
     }
 }
 
+/// A reader-writer lock that lets other simulated threads run while one waits for it.
 #[derive(Debug, Default)]
 pub struct RwLock<T: ?Sized>(parking_lot::RwLock<T>);
 
 impl<T> RwLock<T> {
+    /// Creates an unlocked reader-writer lock that protects `value`.
     pub const fn new(value: T) -> Self {
         Self(parking_lot::RwLock::new(value))
     }
 }
 
 impl<T: ?Sized> RwLock<T> {
+    /// Acquires shared access, waiting while a writer holds the lock.
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         look_until(|| self.0.try_read(), || self.0.read())
     }
 
+    /// Acquires exclusive access, waiting while any reader or writer holds the lock.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         look_until(|| self.0.try_write(), || self.0.write())
     }
 }
 
+/// A condition variable for [`Mutex`] that works on both simulated and OS threads.
 #[derive(Debug, Default)]
 pub struct Condvar {
     real: parking_lot::Condvar,
@@ -135,20 +148,24 @@ pub struct Condvar {
 pub struct WaitTimeoutResult(bool);
 
 impl WaitTimeoutResult {
+    /// Returns whether the timeout expired before a notification arrived.
     pub const fn timed_out(self) -> bool {
         self.0
     }
 }
 
 impl Condvar {
+    /// Creates a condition variable with no waiting threads.
     pub fn new() -> Self {
         Self::default()
     }
 
+    /// Releases the lock, waits for a notification, and acquires the lock again.
     pub fn wait<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>) {
         self.rest(guard, None);
     }
 
+    /// Waits like [`Condvar::wait`], but stops waiting for a notification after `timeout`.
     pub fn wait_for<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,
@@ -157,6 +174,7 @@ impl Condvar {
         WaitTimeoutResult(!self.rest(guard, Some(timeout)))
     }
 
+    /// Wakes one waiting thread, if any. In a simulation, it is the one that has waited longest.
     pub fn notify_one(&self) {
         self.real.notify_one();
         let first = self.waiting.lock().pop_front();
@@ -165,6 +183,7 @@ impl Condvar {
         }
     }
 
+    /// Wakes every thread that is currently waiting on this condition variable.
     pub fn notify_all(&self) {
         self.real.notify_all();
         let all = std::mem::take(&mut *self.waiting.lock());
