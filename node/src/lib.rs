@@ -7,7 +7,6 @@
 //!
 //! The layers below the server are separate crates. From the bottom up, they are `quorate-base`,
 //! `quorate-storage`, `quorate-kv` and `quorate-member`.
-#![allow(missing_docs)]
 
 mod discovery;
 pub mod embed;

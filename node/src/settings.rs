@@ -50,6 +50,7 @@ struct LastRead {
     again: bool,
 }
 
+/// The settings that can change at run time. The settings file overrides the flags.
 pub struct Settings {
     file: Option<PathBuf>,
     base: HotSettings,
@@ -97,26 +98,32 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Returns the current settings, with the file's digest and any error from reloading it.
     pub fn in_force(&self) -> Arc<InForce> {
         self.in_force.load_full()
     }
 
+    /// Returns the current storage quota in bytes, or `None` if there is no limit.
     pub fn quota_backend_bytes(&self) -> Option<u64> {
         self.in_force.load().hot.quota_backend_bytes
     }
 
+    /// Returns whether a new cluster rejects clients until auth is enabled (`--await-auth`).
     pub fn awaits_auth(&self) -> bool {
         self.in_force.load().hot.await_auth
     }
 
+    /// Returns whether the web console is currently off, read-only or fully enabled.
     pub fn console(&self) -> Console {
         self.in_force.load().hot.console
     }
 
+    /// Subscribes to the auto-compaction setting. The receiver starts with the current value.
     pub fn auto_compaction(&self) -> watch::Receiver<AutoCompaction> {
         self.auto_compaction.subscribe()
     }
 
+    /// Subscribes to the setting that lets a TLS client port also accept plaintext connections.
     pub fn client_plaintext(&self) -> watch::Receiver<bool> {
         self.client_plaintext.subscribe()
     }
@@ -150,6 +157,9 @@ impl Settings {
         }
     }
 
+    /// Polls the settings file every second and reloads it on a change, until `stop` is cancelled.
+    ///
+    /// Returns immediately if there is no settings file.
     pub async fn watch(&self, stop: &CancellationToken) {
         if self.file.is_none() {
             return;

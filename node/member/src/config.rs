@@ -160,6 +160,7 @@ pub struct Comparing {
 }
 
 impl Comparing {
+    /// Returns whether any comparison is enabled, either at startup or periodically.
     pub fn is_on(self) -> bool {
         self.at_start || self.every_ms.is_some()
     }

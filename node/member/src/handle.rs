@@ -120,6 +120,7 @@ impl Handle {
         self.shared.reader.load_full()
     }
 
+    /// Returns the tracker of free space on the volume that holds the data directory.
     pub fn volume(&self) -> &Volume {
         &self.shared.volume
     }

@@ -5,13 +5,13 @@
 use sha1::{Digest, Sha1};
 
 /// ID of an initial member: SHA-1 over its sorted peer URLs and the cluster token.
-pub fn initial_member_id(peer_urls: &[String], token: &str) -> u64 {
+pub(crate) fn initial_member_id(peer_urls: &[String], token: &str) -> u64 {
     derive(peer_urls, token.as_bytes())
 }
 
 /// ID of a member added to a running cluster: SHA-1 over its sorted peer URLs and the time in
 /// seconds, in decimal.
-pub fn added_member_id(peer_urls: &[String], unix_ms: u64) -> u64 {
+pub(crate) fn added_member_id(peer_urls: &[String], unix_ms: u64) -> u64 {
     derive(peer_urls, (unix_ms / 1000).to_string().as_bytes())
 }
 
@@ -25,7 +25,7 @@ pub fn cluster_id(initial_members: &[u64]) -> u64 {
 
 /// UUID of a cluster formed by a static start, over its first entry and the cluster token. Every
 /// initial member derives the same one; nodes of another list or token are refused as strangers.
-pub fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
+pub(crate) fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
     let mut bytes = b"quorate static start\n".to_vec();
     bytes.extend_from_slice(token.as_bytes());
     bytes.push(b'\n');
@@ -38,7 +38,7 @@ pub fn static_cluster_uuid(first_entry: &[u8], token: &str) -> [u8; 16] {
 
 /// First name for what one life of a member asks of others. A life has 2^40 of them before the next
 /// one's begin; the highest bit is left to the caller.
-pub const fn first_counter(incarnation: u64) -> u64 {
+pub(crate) const fn first_counter(incarnation: u64) -> u64 {
     (incarnation & 0x3f_ffff) << 40
 }
 

@@ -3,7 +3,6 @@
 //! `core` decides, `driver` carries out its effects, and `lifecycle` turns a data directory into a
 //! running member. [`transport`] and [`tls`] connect it to its peers. This crate does not serve
 //! HTTP or gRPC.
-#![allow(missing_docs)]
 
 pub mod auto_compaction;
 pub mod config;
@@ -25,7 +24,6 @@ mod types;
 
 pub use driver::history::HISTORY_DIR;
 pub use handle::Handle;
-pub use lifecycle::directory::Directory;
 pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};
 pub use lifecycle::restore::adopt_history;

@@ -39,17 +39,24 @@ pub const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
+/// All Prometheus metrics of one node, in a dedicated registry.
 pub struct Metrics {
     registry: Registry,
+    /// Metrics for Raft, proposals, leases and applying entries.
     pub member: MemberMetrics,
+    /// Metrics for the write-ahead log, the revision log and snapshots on disk.
     pub storage: StorageMetrics,
+    /// Metrics for the traffic between this member and its peers.
     pub network: NetworkMetrics,
+    /// Metrics for client requests, and gauges of the member's current state.
     pub server: ServerMetrics,
+    /// Metrics for certificates and TLS handshakes.
     pub tls: TlsMetrics,
     process: process::ProcessMetrics,
 }
 
 families! {
+    /// Metric families for client requests, and gauges of the member's current state.
     pub struct ServerMetrics {
         grpc_started: counter_vec "grpc_server_started_total" ["grpc_type", "grpc_service", "grpc_method"]
             "Total number of RPCs started on the server.";
@@ -184,21 +191,31 @@ families! {
     }
 }
 
+/// The `grpc_server_*` series of one gRPC method, with their labels already resolved.
 pub struct MethodMetrics {
+    /// Number of calls that the server has started to handle.
     pub started: IntCounter,
+    /// Number of completed calls, indexed by gRPC status code as in [`CODES`].
     pub handled: [IntCounter; 17],
+    /// Number of messages received from clients.
     pub received: IntCounter,
+    /// Number of messages sent to clients.
     pub sent: IntCounter,
+    /// Call duration in seconds, or `None` if the method is not timed.
     pub handling: Option<Histogram>,
 }
 
+/// The `etcd_server_request_duration_seconds` series of one request type.
 #[derive(Clone)]
 pub struct RequestTimer {
+    /// Duration of successful requests, in seconds.
     pub success: Histogram,
+    /// Duration of failed requests, in seconds.
     pub failure: Histogram,
 }
 
 impl RequestTimer {
+    /// Records the duration of one request in the histogram for its outcome.
     pub fn observe(&self, success: bool, seconds: f64) {
         let timer = if success {
             &self.success

@@ -14,8 +14,10 @@ pub enum RequestError {
     /// Nobody is known to lead, and nobody was found within the time a request waits for one.
     #[error("no leader")]
     NoLeader,
+    /// Leadership changed while the request was in flight. A write may still have been applied.
     #[error("leader changed")]
     LeaderChanged,
+    /// The server's deadline passed. A write may still be applied.
     #[error("request timed out")]
     Timeout,
     /// The deadline passed, and the request began around the loss of a leader.
@@ -30,38 +32,52 @@ pub enum RequestError {
     /// The disk of the leader is nearly full, and the request adds data. Nothing was proposed.
     #[error("the disk of the leader is nearly full")]
     NoSpace,
+    /// The encoded request exceeds `--max-request-bytes`. Nothing was proposed.
     #[error("request is too large: {bytes} bytes, the limit is {bytes_max}")]
-    TooLarge { bytes: usize, bytes_max: usize },
+    TooLarge {
+        /// The size of the encoded request, in bytes.
+        bytes: usize,
+        /// The largest size that this member accepts, in bytes.
+        bytes_max: usize,
+    },
     /// The request has more items than a member decodes. Nothing was proposed.
     #[error("too many operations in txn request")]
     TooManyOps,
+    /// The member is shutting down or has stopped. A write may still have been applied.
     #[error("server stopped")]
     Stopped,
+    /// The node does not belong to a cluster yet; see [`Phase::Unjoined`].
     #[error("this node has not joined a cluster: send Bootstrap or Join to its admin service")]
     Unjoined,
+    /// The member was removed from the cluster. A write may still have been applied.
     #[error("this member was removed from its cluster")]
     Removed,
+    /// The member is recovering lost data from the leader; see [`Phase::Repairing`].
     #[error(
         "this member has lost data and is being repaired from the leader: ask another member, or \
          try again"
     )]
     Repairing,
+    /// A voter does not recognize this member's data directory; see [`Phase::Doubted`].
     #[error(
         "another voter does not know the data directory of this member, which takes no part until \
          most of the others have accepted or refused it: ask another member; start those that are \
          down"
     )]
     Doubted,
+    /// The data directory is an outdated copy or was recreated; see [`Phase::Stale`].
     #[error(
         "the data directory of this member is an older copy, or a new one under an old ID: \
          remove the member and add a new one with an empty directory"
     )]
     Stale,
+    /// The cluster recovered from quorum loss without this member; see [`Phase::Fenced`].
     #[error(
         "the data directory of this member is of epoch {epoch} and epoch {told} has begun: a lost \
          quorum was recovered without this member, so it stays out"
     )]
     Fenced {
+        /// The epoch recorded in this member's data directory.
         epoch: u64,
         /// The one this node is told to take part in.
         told: u64,
@@ -92,13 +108,16 @@ impl RequestError {
     }
 }
 
+/// The reason why a membership, leadership or lifecycle request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
+    /// A failure that any request can have, such as a timeout.
     #[error(transparent)]
     Request(#[from] RequestError),
     /// The membership is not the one the caller decided on: read it again and decide anew.
     #[error("the membership has changed: expected index {expected}, current index {current}")]
     ConfigChanged {
+        /// The membership index that the caller specified.
         expected: u64,
         /// Index of the newest membership entry.
         current: u64,
@@ -109,46 +128,64 @@ pub enum AdminError {
     /// No such member; on removal that means done.
     #[error("member not found")]
     MemberNotFound,
+    /// A current member already has the requested ID.
     #[error("member ID already exist")]
     MemberIdExists,
     /// The ID was a member's; IDs are never used twice.
     #[error("this member ID was removed and never returns")]
     MemberIdRemoved,
+    /// Another member already uses one of the peer URLs.
     #[error("Peer URLs already exists")]
     PeerUrlExists,
+    /// The peer URLs are missing or invalid.
     #[error("given member URLs are invalid: {url:?}")]
     InvalidPeerUrls {
         /// The offending URL; empty when there was none.
         url: String,
     },
+    /// The member to promote is already a voter.
     #[error("can only promote a learner member")]
     NotLearner,
+    /// The learner has not caught up with the leader yet. Retry the promotion later.
     #[error("can only promote a learner member which is in sync with leader")]
     LearnerNotReady,
+    /// Adding the learner would exceed `--max-learners`.
     #[error("too many learner members in cluster")]
     TooManyLearners,
     /// The quorum after the change would rest on members that never started.
     #[error("re-configuration failed due to not enough started members")]
     NotEnoughStarted,
+    /// Too few voters are connected to keep a quorum after the change.
     #[error("unhealthy cluster")]
     Unhealthy,
+    /// The request requires the leader, and this member is not the leader.
     #[error("not leader")]
     NotLeader,
+    /// The target of a leadership transfer is not a voter, or no suitable target exists.
     #[error("bad leader transferee")]
     BadTransferee,
+    /// The target did not become the leader in time, or another member won the election.
     #[error("request timed out, leader transfer took too long")]
     TransferTimeout,
+    /// The data directory already belongs to a different member or cluster than requested.
     #[error("this node is already member {member_id:x} of cluster {cluster}")]
-    AlreadyJoined { member_id: u64, cluster: String },
+    AlreadyJoined {
+        /// The member ID recorded in the data directory.
+        member_id: u64,
+        /// The UUID of that member's cluster, formatted for display.
+        cluster: String,
+    },
     /// The call cannot be carried out as asked; the text names the input and the remedy.
     #[error("{0}")]
     Invalid(String),
 }
 
+/// The lifecycle state of a node, which determines whether it serves requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Empty directory: waits for `Bootstrap` or `Join`.
     Unjoined,
+    /// The node is a cluster member in normal operation.
     Joined,
     /// A member that has lost a part of its log or state, until the leader has sent it again:
     /// receives, does not vote, serves nothing.
@@ -161,12 +198,14 @@ pub enum Phase {
     /// A member whose directory is of an epoch that has ended: neither votes, campaigns nor serves;
     /// it waits to be told to begin the new one, or to be replaced.
     Fenced,
+    /// The member was removed from the cluster and no longer serves requests.
     Removed,
     /// Stopping: transfers leadership and finishes what was accepted.
     Stopping,
 }
 
 impl Phase {
+    /// Returns the lowercase name that status output uses, such as `joined`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -182,16 +221,21 @@ impl Phase {
     }
 }
 
+/// The current Raft role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
+    /// A voter that replicates the leader's log.
     Follower,
     /// Asks for votes, or asks whether to ask.
     Candidate,
+    /// The voter that orders proposals and replicates them to the other members.
     Leader,
+    /// A member that replicates the log but does not vote.
     Learner,
 }
 
 impl Role {
+    /// Returns the lowercase name that status output and metrics use, such as `leader`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -220,6 +264,7 @@ pub struct PeerView {
 /// A cheap picture of the member, replaced as a whole; fields belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
+    /// The lifecycle state, which determines whether this node serves requests.
     pub phase: Phase,
     /// etcd's 64-bit cluster ID; 0 while unjoined.
     pub cluster_id: u64,
@@ -227,28 +272,39 @@ pub struct MemberStatus {
     pub cluster_uuid: Option<[u8; 16]>,
     /// This member; 0 while unjoined.
     pub member_id: u64,
+    /// The unique ID of the data directory. It is set even before the node joins a cluster.
     pub directory_id: [u8; 16],
+    /// A counter that increases each time the node starts with this data directory.
     pub incarnation: u64,
     /// Which life of the cluster this member belongs to: 1 until a lost quorum was recovered by
     /// hand, which raises it; 0 while unjoined.
     pub epoch: u64,
+    /// The current Raft term of this member.
     pub term: u64,
     /// Who leads; 0 for nobody known.
     pub leader: u64,
+    /// The current Raft role of this member.
     pub role: Role,
     /// A learner that clients were told is one. A voter on its way in or out is a learner to Raft
     /// alone, and serves like any follower.
     pub is_standby: bool,
+    /// The highest log index that this member knows to be committed.
     pub commit: u64,
+    /// The index of the last entry applied to the state machine.
     pub applied: u64,
+    /// The index of the last entry synced to this member's write-ahead log.
     pub durable: u64,
+    /// The index of the last log entry, which may not be durable or committed yet.
     pub last: u64,
+    /// The term of the entry at index `last`.
     pub last_term: u64,
     /// Index of the entry that brought `members` (expected by compare-and-set).
     pub membership_index: u64,
     /// Whether no change of them is under way.
     pub membership_settled: bool,
+    /// The cluster members as of the last applied entry, including learners.
     pub members: Arc<[Member]>,
+    /// The state of each other member. On the leader, this includes the leader itself.
     pub peers: Vec<PeerView>,
 }
 
@@ -259,15 +315,20 @@ pub struct MembershipView {
     pub index: u64,
     /// Whether no change of them is under way.
     pub settled: bool,
+    /// The current Raft term of the member that built this view.
     pub term: u64,
     /// Who leads; 0 for nobody known.
     pub leader: u64,
+    /// The highest log index that is known to be committed.
     pub commit: u64,
+    /// The cluster members as of the last applied entry, including learners.
     pub members: Arc<[Member]>,
+    /// The state of each other member. On the leader, this includes the leader itself.
     pub peers: Vec<PeerView>,
 }
 
 impl MembershipView {
+    /// Returns the member with this ID, or `None` if it is not in this membership.
     pub fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
@@ -287,6 +348,7 @@ pub struct Bootstrap {
 /// `Join`: this node becomes a member that has been added to a running cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
+    /// The UUID of the cluster to join.
     pub cluster_uuid: [u8; 16],
     /// The ID under which it was added, not zero.
     pub member_id: u64,
@@ -299,6 +361,7 @@ pub struct Join {
 /// `Recover`: this node begins a later epoch of its cluster as the only member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recover {
+    /// The UUID of the cluster to recover. It must match the one in the data directory.
     pub cluster_uuid: [u8; 16],
     /// The epoch that begins: the one this node was started with.
     pub epoch: u64,

@@ -167,6 +167,7 @@ impl Call<'_> {
         Ok(propose(self.client, Op::Auth(op)).await?.0)
     }
 
+    /// Returns the store revision and the auth status, like etcd's `AuthStatus`.
     pub async fn auth_status(self) -> Result<(Revision, AuthStatus), Status> {
         let Client {
             credentials,
@@ -179,21 +180,27 @@ impl Call<'_> {
         Ok((revision, auth.status))
     }
 
+    /// Returns the store revision and the names of all users, like etcd's `UserList`.
     pub async fn users(self) -> Result<(Revision, Vec<String>), Status> {
         let (revision, auth) = self.read_auth(Request::AuthListing).await?;
         Ok((revision, auth.user_names()))
     }
 
+    /// Returns the store revision and the names of all roles, like etcd's `RoleList`.
     pub async fn roles(self) -> Result<(Revision, Vec<String>), Status> {
         let (revision, auth) = self.read_auth(Request::AuthListing).await?;
         Ok((revision, auth.roles.keys().cloned().collect()))
     }
 
+    /// Returns the store revision and the roles granted to `user`, like etcd's `UserGet`.
     pub async fn roles_of(self, user: &str) -> Result<(Revision, Vec<String>), Status> {
         let (revision, auth) = self.read_auth(Request::User(user)).await?;
         Ok((revision, auth.user(user)?.roles.iter().cloned().collect()))
     }
 
+    /// Returns the store revision and the permissions of `role`, like etcd's `RoleGet`.
+    ///
+    /// The `root` role always reports read and write access to all keys.
     pub async fn permissions_of(self, role: &str) -> Result<(Revision, Vec<Permission>), Status> {
         let (revision, auth) = self.read_auth(Request::Role(role)).await?;
         let mut permissions = auth.role(role)?.to_vec();

@@ -35,11 +35,14 @@ const SNAPSHOTS_MAX: usize = 4;
 
 const WATCH_CROWD: usize = 256;
 
+/// The service settings that stay fixed while the node runs.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Which life of the cluster this node is told to take part in; 0: that of its directory.
     pub epoch: u64,
+    /// Maximum number of operations in one branch of a transaction (`--max-txn-ops`).
     pub max_txn_ops: usize,
+    /// Whether the revision log records which caller made each change.
     pub history_authors: bool,
     /// A peer that was silent for longer counts as unhealthy, ms.
     pub contact_ms_max: u64,
@@ -51,19 +54,28 @@ pub struct Config {
     pub watching_bytes_max: usize,
     /// So many watchers of one key are a crowd; few in tests.
     pub watch_crowd: usize,
+    /// The Raft election timeout, in milliseconds.
     pub election_ms: u64,
+    /// The bcrypt cost for hashing passwords. Each increment doubles the work.
     pub bcrypt_cost: u32,
+    /// How long a simple auth token stays valid without being used, in milliseconds.
     pub token_ttl_ms: u64,
+    /// Interval between progress notifications to idle watchers, in milliseconds.
     pub watch_progress_ms: u64,
+    /// Whether exceeding the quota also raises the `NOSPACE` alarm, as it does in etcd.
     pub quota_alarm: bool,
+    /// Requests that last longer than this many milliseconds are logged as slow.
     pub slow_request_ms: u64,
+    /// When this member compares its state with its peers to detect corruption.
     pub comparison: Comparing,
     /// With these keys, tokens are signed instead of being remembered.
     pub jwt: Option<Arc<Jwt>>,
+    /// Whether users can log in with a password. False if auth tokens are turned off.
     pub takes_passwords: bool,
 }
 
 impl Config {
+    /// Derives the service settings from `node`. Leaves `jwt` unset for the caller to load.
     pub fn of(node: &NodeConfig) -> Self {
         Self {
             epoch: node.epoch,
@@ -94,6 +106,7 @@ pub(super) struct Briefing {
     pub at_ms: u64,
 }
 
+/// The client API of one member, independent of gRPC and HTTP. All connections share it.
 pub struct Service {
     pub(super) config: Config,
     pub(super) handle: Handle,
@@ -122,6 +135,7 @@ pub struct Service {
 }
 
 impl Service {
+    /// Creates the service for the member that `handle` refers to.
     pub fn new(
         config: Config,
         handle: Handle,
@@ -152,6 +166,7 @@ impl Service {
         })
     }
 
+    /// Creates a client that acts as `caller` and has a separate share of the memory budgets.
     pub fn client(self: &Arc<Self>, caller: Caller) -> Client {
         Client {
             service: Arc::clone(self),
@@ -172,6 +187,7 @@ impl Service {
         }
     }
 
+    /// Returns the latest status of the local member, without contacting its peers.
     pub fn member(&self) -> Arc<MemberStatus> {
         self.handle.status()
     }
@@ -181,6 +197,7 @@ impl Service {
         self.handle.run_turns().await;
     }
 
+    /// Returns the wall-clock time, in milliseconds since the Unix epoch.
     pub fn unix_ms(&self) -> u64 {
         self.clock.unix_ms()
     }

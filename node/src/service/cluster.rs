@@ -32,12 +32,14 @@ impl Call<'_> {
         Ok((id, self.change(add).await?))
     }
 
+    /// Removes a member and returns the new membership, like etcd's `MemberRemove`.
     pub async fn member_remove(self, id: u64) -> Result<MembershipView, Status> {
         let _room = self.enter(Request::MemberChange).await?;
         let expected = None;
         Ok(self.change(MemberChange::Remove { id, expected }).await?)
     }
 
+    /// Replaces a member's peer URLs and returns the new membership, like etcd's `MemberUpdate`.
     pub async fn member_update(
         self,
         id: u64,
@@ -47,6 +49,7 @@ impl Call<'_> {
         Ok(self.change(MemberChange::Update { id, peer_urls }).await?)
     }
 
+    /// Promotes a learner to a voter and returns the new membership, like etcd's `MemberPromote`.
     pub async fn member_promote(self, id: u64) -> Result<MembershipView, Status> {
         let _room = self.enter(Request::MemberChange).await?;
         let expected = None;

@@ -179,6 +179,7 @@ pub const READ_ONLY: Status = Status::fixed(
     "quorate: the console of this member is read-only (--console=read-only)",
 );
 
+/// The state machine is unavailable because the member is starting or installing a snapshot.
 pub const STATE_NOT_OPEN: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member is still opening its state",

@@ -12,6 +12,7 @@ const READY_INTERVAL: Duration = Duration::from_millis(25);
 const REMOVED_INTERVAL: Duration = Duration::from_millis(250);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A health endpoint for Kubernetes probes: etcd's `/livez` or `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     /// Whether to restart the process.
@@ -29,6 +30,7 @@ impl Probe {
         }
     }
 
+    /// Returns the checks that must all pass for this probe to succeed.
     pub const fn checks(self) -> &'static [Check] {
         match self {
             Self::Live => &[Check::SerializableRead],
@@ -42,6 +44,7 @@ impl Probe {
     }
 }
 
+/// One of the individual health checks that make up a [`Probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     /// There is a state to read.
@@ -55,6 +58,7 @@ pub enum Check {
 }
 
 impl Check {
+    /// Returns etcd's name for this check, such as `linearizable_read`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::SerializableRead => "serializable_read",

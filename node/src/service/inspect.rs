@@ -56,6 +56,7 @@ impl Call<'_> {
             .await
     }
 
+    /// Returns one page of the keys that contain `text`. With `in_values`, values match too.
     pub async fn search(
         self,
         browse: Browse,
@@ -144,6 +145,7 @@ impl Call<'_> {
         Ok((leases.into_iter().flatten().collect(), next))
     }
 
+    /// Returns the caller's user name and permissions, and whether auth is enabled.
     pub async fn rights(self) -> Result<Rights, Status> {
         let _room = self.enter(Request::Status).await?;
         let (reader, credentials) = (self.client.service.reader()?, &self.client.credentials);

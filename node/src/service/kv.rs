@@ -50,6 +50,7 @@ impl Call<'_> {
         answer
     }
 
+    /// Writes one key, like etcd's `Put`. Returns the new store revision with the result.
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
         let _room = self.enter(Request::Put(&put)).await?;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
@@ -58,6 +59,7 @@ impl Call<'_> {
         answer
     }
 
+    /// Deletes a key range, like etcd's `DeleteRange`. Returns the store revision with the result.
     pub async fn delete_range(
         self,
         delete: DeleteRange,

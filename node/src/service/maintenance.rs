@@ -177,6 +177,7 @@ impl Call<'_> {
         self.client.offload(hash).await
     }
 
+    /// Transfers leadership to the voter `to`, like etcd's `MoveLeader`. Fails on a non-leader.
     pub async fn move_leader(self, to: u64) -> Result<(), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let handle = &self.client.service.handle;

@@ -5,6 +5,7 @@ use super::maintenance::Standing;
 use quorate_member::Role;
 
 impl Service {
+    /// Refreshes the state gauges and returns all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> String {
         picture(self, &self.standing());
         volume(self);

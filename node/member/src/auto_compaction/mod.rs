@@ -29,6 +29,7 @@ enum Failure {
     Refused(#[from] kv::Error),
 }
 
+/// Compacts old revisions while this member is the leader, like etcd's auto-compaction.
 pub struct AutoCompactor {
     settings: watch::Receiver<AutoCompaction>,
     handle: Handle,
@@ -36,18 +37,21 @@ pub struct AutoCompactor {
     schedule: Schedule,
 }
 
+/// A handle to the thread that [`AutoCompactor::start`] spawned.
 pub struct Running {
     /// Closed when the thread ends; nothing is ever sent.
     ended: oneshot::Receiver<()>,
 }
 
 impl Running {
+    /// Waits until the thread exits, which it does once its `shutdown` token is cancelled.
     pub async fn stopped(&mut self) {
         let _ = (&mut self.ended).await;
     }
 }
 
 impl AutoCompactor {
+    /// Creates a compactor that follows changes to `settings`. Call [`Self::start`] to run it.
     pub fn new(
         settings: watch::Receiver<AutoCompaction>,
         handle: Handle,

@@ -19,7 +19,7 @@ const REVISION_INTERVAL_MS: u64 = 300_000;
 const FIRST_REVISION: i64 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// Now, ms since some fixed point; a clock that goes back only delays.
     pub now_ms: u64,
     pub leads: bool,
@@ -28,7 +28,7 @@ pub struct Facts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoreFacts {
+pub(crate) struct StoreFacts {
     pub cluster_uuid: [u8; 16],
     pub revision: i64,
     /// The newest compaction, by whomever; -1 for none.
@@ -36,7 +36,7 @@ pub struct StoreFacts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Decision {
+pub(crate) struct Decision {
     /// Compact at this revision, and tell the outcome to [`Schedule::compacted`] if it is done.
     pub compact: Option<i64>,
     /// When the next look is due, ms; `None`: not before the settings change.
@@ -51,7 +51,7 @@ struct Sample {
 }
 
 #[derive(Debug, Default)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     settings: AutoCompaction,
     /// When to look next; `None` before the first look under these settings.
     look_at_ms: Option<u64>,

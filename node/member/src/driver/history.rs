@@ -11,6 +11,7 @@ use quorate_storage::revision_log::Options;
 use std::io;
 use std::sync::Arc;
 
+/// The subdirectory of the data directory that holds the revision log.
 pub const HISTORY_DIR: &str = "history";
 /// Where a damaged history is kept until the member is whole again.
 pub const DAMAGED_HISTORY_DIR: &str = "history.damaged";

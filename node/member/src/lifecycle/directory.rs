@@ -26,7 +26,7 @@ const HISTORY_MANIFEST: &str = "history/MANIFEST";
 /// Voters, and the index of the entry that made them so.
 type Voters = (LogIndex, BTreeSet<MemberId>);
 
-pub struct Directory {
+pub(crate) struct Directory {
     pub disk: Arc<dyn Disk>,
     pub identity: Identity,
     /// Whether it has ever seen a peer, or been told of one.

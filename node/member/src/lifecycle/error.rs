@@ -9,15 +9,19 @@ use quorate_raft::StartError;
 use quorate_storage as storage;
 use std::io;
 
+/// The reason why a member failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum LifecycleError {
     /// The data directory refused or failed; nothing was changed when it is a refusal.
     #[error(transparent)]
     Storage(#[from] storage::Error),
+    /// An empty data directory could not be initialized for a new member.
     #[error(transparent)]
     Genesis(#[from] GenesisError),
+    /// The state machine could not be opened from the stored revision log.
     #[error("cannot open the state machine: {0}")]
     State(#[from] kv::Fatal),
+    /// Raft cannot start because the log and the stored state are inconsistent.
     #[error(
         "the log and the state of this member contradict each other: {0}. The member must not take part; remove it from the cluster and add a new one with an empty directory"
     )]
@@ -26,16 +30,25 @@ pub enum LifecycleError {
     #[error(
         "the log of the only voter is damaged ({damage}), and there is no other member to repair it from. The log was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
     )]
-    SingleVoterDamaged { damage: String },
+    SingleVoterDamaged {
+        /// A description of the damage to the write-ahead log.
+        damage: String,
+    },
     /// A single voter whose state machine is damaged, with a log that no longer has all of it.
     #[error(
         "the history of the only voter is damaged ({damage}), there is no other member to fetch it from, and the log no longer reaches back to its beginning. The history was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
     )]
-    SingleVoterWithoutState { damage: String },
+    SingleVoterWithoutState {
+        /// A description of the damage to the revision log.
+        damage: String,
+    },
+    /// The configured peer URLs belong to a different member than the data directory does.
     #[error(transparent)]
     Swapped(#[from] SwappedDirectory),
+    /// A member thread or a transport thread could not be spawned.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    /// Any other fatal failure, with a message for the user.
     #[error("{0}")]
     Failed(String),
 }

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+/// The subdirectory of the data directory that holds the write-ahead log.
 pub const WAL_DIR: &str = "wal";
 
 /// The epoch of a cluster whose quorum was never lost.
@@ -49,7 +50,7 @@ pub struct NewMember {
     /// Which life of the cluster, from 1.
     pub epoch: u64,
     /// The first entry of a new cluster; `None` to join a running one.
-    pub first_entry: Option<Entry>,
+    pub(crate) first_entry: Option<Entry>,
     /// Where members of a running cluster are reached: who may say whom this one is to believe,
     /// until it has a membership of its own, or after damage has taken it.
     pub seeds: Vec<String>,

@@ -102,6 +102,7 @@ impl Running {
         })
     }
 
+    /// Returns a new handle for sending requests to this member.
     pub fn handle(&self) -> Handle {
         self.handle.clone()
     }

@@ -27,7 +27,11 @@ macro_rules! families {
     ) => {
         $(#[$doc])*
         pub struct $group {
-            $($(#[$field_doc])* $visible $field: $crate::metrics::family::kind::$kind,)*
+            $(
+                #[doc = concat!("`", $name, "`: ", $help)]
+                $(#[$field_doc])*
+                $visible $field: $crate::metrics::family::kind::$kind,
+            )*
         }
 
         impl $group {

@@ -5,6 +5,7 @@
 use prometheus::{Histogram, IntCounter, IntGauge};
 
 families! {
+    /// Metric families for Raft, proposals, leases and applying entries.
     pub struct MemberMetrics {
         pub leader_changes: counter "etcd_server_leader_changes_seen_total"
             "Changes of the leader seen.";
@@ -54,14 +55,22 @@ families! {
     }
 }
 
+/// The `op` label of `etcd_server_apply_duration_seconds`: the kind of command applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyOp {
+    /// A write of a single key.
     Put = 0,
+    /// A deletion of a key range.
     DeleteRange = 1,
+    /// A transaction that was committed through the Raft log.
     Txn = 2,
+    /// A compaction of old revisions.
     Compaction = 3,
+    /// A change to the member list, labelled `ClusterMember`.
     Member = 4,
+    /// The creation of a lease.
     LeaseGrant = 5,
+    /// The revocation of a lease.
     LeaseRevoke = 6,
 }
 
@@ -83,6 +92,7 @@ pub struct ApplyTimes {
 }
 
 impl ApplyTimes {
+    /// Records how long one command took to apply. `success` is false if it was rejected.
     pub fn observe(&self, op: ApplyOp, success: bool, seconds: f64) {
         self.times[op as usize][usize::from(success)].observe(seconds);
     }
@@ -102,6 +112,7 @@ impl MemberMetrics {
 }
 
 families! {
+    /// Metric families for the write-ahead log, the revision log and snapshots on disk.
     pub struct StorageMetrics {
         pub wal_fsync_seconds: histogram "etcd_disk_wal_fsync_duration_seconds" {0.001, 2.0, 14}
             "Time of a sync of the write-ahead log.";
@@ -139,6 +150,7 @@ families! {
 }
 
 families! {
+    /// Metric families for peer traffic. [`NetworkMetrics::peer`] returns the series of one peer.
     pub struct NetworkMetrics {
         round_trip: histogram_vec "etcd_network_peer_round_trip_time_seconds" ["To"] {0.0001, 2.0, 16}
             "Round-trip time between peers.";
@@ -175,22 +187,38 @@ families! {
     }
 }
 
+/// The `etcd_network_*` series of one peer, with their labels already resolved.
 #[derive(Clone)]
 pub struct PeerMetrics {
+    /// Round-trip time of probes sent to the peer, in seconds.
     pub round_trip_seconds: Histogram,
+    /// Number of bytes sent to the peer.
     pub sent_bytes: IntCounter,
+    /// Number of bytes received from the peer.
     pub received_bytes: IntCounter,
+    /// Number of failed attempts to send to the peer.
     pub sent_failures: IntCounter,
+    /// Number of message streams from the peer that terminated with an error.
     pub received_failures: IntCounter,
+    /// 1 while this member is connected to the peer, otherwise 0.
     pub active: IntGauge,
+    /// Number of times that the connection to the peer was lost.
     pub disconnected: IntCounter,
+    /// Number of snapshots sent to the peer successfully.
     pub snapshot_sends: IntCounter,
+    /// Number of snapshot transfers to the peer that failed.
     pub snapshot_send_failures: IntCounter,
+    /// Number of snapshots currently being sent to the peer.
     pub snapshot_sends_inflight: IntGauge,
+    /// Duration of snapshot transfers to the peer, in seconds.
     pub snapshot_send_seconds: Histogram,
+    /// Number of snapshots received from the peer successfully.
     pub snapshot_receives: IntCounter,
+    /// Number of snapshot transfers from the peer that failed.
     pub snapshot_receive_failures: IntCounter,
+    /// 1 while a snapshot is being received from the peer, otherwise 0.
     pub snapshot_receives_inflight: IntGauge,
+    /// Duration of snapshot transfers from the peer in seconds, including failed ones.
     pub snapshot_receive_seconds: Histogram,
 }
 

@@ -7,9 +7,12 @@ use quorate_base::incarnation::PeerStart;
 use quorate_raft::{Envelope, LogIndex, Term};
 use std::sync::Arc;
 
+/// The reason why a peer connection was rejected during the initial handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HelloRefusal {
+    /// The two members have different cluster UUIDs.
     OtherCluster,
+    /// The connection reached the wrong member, or the caller's ID is 0 or the receiver's own.
     OtherMember,
     /// The caller's data directory is an older copy, or a second one is in use (W7): here is the
     /// start that was seen, with a seal that only that directory can have made.
@@ -19,9 +22,11 @@ pub enum HelloRefusal {
     /// Nothing tells that the caller is the member that it says it is: it is not known here, or
     /// the known address of that member has not confirmed the call. It may try again.
     Unconfirmed,
+    /// The caller was removed from the cluster.
     Removed,
     /// This node belongs to no cluster yet, or is stopping.
     NotReady,
+    /// The caller uses a different version of the peer protocol.
     Version,
     /// Not now: another snapshot is arriving, or the disk does not take what must be remembered of
     /// the caller.
@@ -32,7 +37,7 @@ pub enum HelloRefusal {
 
 /// Why forwarded proposals were not proposed. None of them was, so each may be tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ForwardRefusal {
+pub(crate) enum ForwardRefusal {
     /// The receiver does not lead, or leads in another term.
     NotLeader,
     /// Leadership is being handed over, or too much waits to be committed.
@@ -44,7 +49,7 @@ pub enum ForwardRefusal {
 
 /// A membership change that somebody wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberRequest {
+pub(crate) struct MemberRequest {
     /// Who.
     pub caller: Caller,
     /// Which.
@@ -54,30 +59,43 @@ pub struct MemberRequest {
 /// A change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
+    /// Adds a member, like etcd's `MemberAdd`.
     Add {
+        /// The ID of the new member. It must not belong to a current or removed member.
         id: u64,
+        /// The URLs at which peers can reach the new member.
         peer_urls: Vec<String>,
+        /// Whether the member is added as a learner, which does not vote.
         learner: bool,
         /// Compare-and-set; with it, a change that is in force already counts as done.
         expected: Option<u64>,
     },
+    /// Promotes a learner to a voter, like etcd's `MemberPromote`.
     Promote {
+        /// The member ID of the learner.
         id: u64,
+        /// The membership index that must be current, or `None` to skip the compare-and-set.
         expected: Option<u64>,
     },
+    /// Removes a member, like etcd's `MemberRemove`.
     Remove {
+        /// The ID of the member to remove. It can never be used again.
         id: u64,
+        /// The membership index that must be current, or `None` to skip the compare-and-set.
         expected: Option<u64>,
     },
+    /// Changes the peer URLs of a member, like etcd's `MemberUpdate`.
     Update {
+        /// The ID of the member to update.
         id: u64,
+        /// The URLs that replace all of the member's current peer URLs.
         peer_urls: Vec<String>,
     },
 }
 
 /// Why a [`MemberChange`] was refused; mirrors the member's admin errors that a leader can give.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallRefusal {
+pub(crate) enum CallRefusal {
     NotLeader,
     /// Compare-and-set failed; the current index.
     ConfigChanged(u64),
@@ -118,7 +136,7 @@ impl CallRefusal {
 
 /// Asks the leader what remains of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseQuestion {
+pub(crate) struct LeaseQuestion {
     pub id: i64,
     /// After it has got its whole TTL again.
     pub renews: bool,
@@ -126,7 +144,7 @@ pub struct LeaseQuestion {
 
 /// One message of the stream between two members.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerMessage {
+pub(crate) enum PeerMessage {
     Raft(Envelope),
     /// A follower hands proposals to the leader of `term`; in another term they are refused, which
     /// is what lets the follower know when one can never be applied any more.

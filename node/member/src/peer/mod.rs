@@ -5,7 +5,5 @@
 mod message;
 pub mod url;
 
-pub use message::{
-    CallRefusal, ForwardRefusal, HelloRefusal, LeaseQuestion, MemberChange, MemberRequest,
-    PeerMessage,
-};
+pub(crate) use message::{CallRefusal, ForwardRefusal, LeaseQuestion, MemberRequest, PeerMessage};
+pub use message::{HelloRefusal, MemberChange};

@@ -7,20 +7,26 @@ use rcgen::{
 };
 use std::path::{Path, PathBuf};
 
+/// The subject alternative names for a certificate that is used on the loopback interface.
 pub const LOCAL: &[&str] = &["localhost", "127.0.0.1"];
 
+/// A self-signed CA that issues certificates for tests.
 pub struct TestCa {
     issuer: Issuer<'static, KeyPair>,
+    /// The CA certificate in PEM format, for use as a trusted CA file.
     pub pem: String,
 }
 
 /// A certificate with its key, PEM.
 pub struct TestLeaf {
+    /// The leaf certificate in PEM format, without the CA certificate.
     pub cert: String,
+    /// The unencrypted private key in PEM format.
     pub key: String,
 }
 
 impl TestCa {
+    /// Generates a CA with a new key and with `name` as its common name.
     pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -50,6 +56,9 @@ impl TestCa {
         )
     }
 
+    /// Issues a server and client certificate that is valid for `years`.
+    ///
+    /// Validity starts on January 1 of `years.start` and expires on January 1 of `years.end`.
     pub fn leaf_of_years(
         &self,
         common_name: &str,

@@ -26,7 +26,9 @@ pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The member's ID.
 pub const MEMBER_ID: u64 = 0xcafe;
 
+/// A fake single member that applies proposals directly, without Raft or a write-ahead log.
 pub struct Solo {
+    /// The handle to pass to the code under test.
     pub handle: Handle,
     /// Set: reads wait, as they do without a quorum.
     pub hold_reads: Arc<AtomicBool>,

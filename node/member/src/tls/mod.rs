@@ -24,25 +24,44 @@ use quorate_api::tls::FileError;
 use quorate_base::env::Clock;
 use std::sync::Arc;
 
+/// The reason why TLS could not be set up for a port.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
+    /// A certificate, key, CA or revocation list file is unreadable or invalid.
     #[error("TLS of the {port} port: {source}")]
     File {
+        /// The affected port: `client`, `peer` or `admin`.
         port: &'static str,
+        /// The error, which identifies the file.
         source: FileError,
     },
+    /// The TLS settings are unusable or unsafe.
     #[error("TLS of the {port} port: {why}")]
-    Settings { port: &'static str, why: String },
+    Settings {
+        /// The affected port: `client`, `peer` or `admin`.
+        port: &'static str,
+        /// An explanation for the user.
+        why: String,
+    },
 }
 
+/// The TLS state of a node's client, peer and admin ports.
 #[derive(Clone, Debug, Default)]
 pub struct Ports {
+    /// TLS for client connections, or `None` for plaintext.
     pub client: Option<Arc<Port>>,
+    /// TLS for incoming and outgoing peer connections, or `None` for plaintext.
     pub peer: Option<Arc<Port>>,
+    /// TLS for the admin service, or `None` for plaintext.
     pub admin: Option<Arc<Port>>,
 }
 
 impl Ports {
+    /// Loads the certificates of every port that has TLS configured.
+    ///
+    /// # Errors
+    /// Fails if a port's files or settings are unusable, or if the admin port would accept every
+    /// client certificate because it trusts the same CA and does not restrict names.
     pub fn open(
         settings: &Settings,
         clock: &Arc<dyn Clock>,
@@ -89,10 +108,12 @@ impl Ports {
         Ok(())
     }
 
+    /// Reloads the certificate files of each port whose files have changed.
     pub fn refresh(&self) {
         self.all().for_each(Port::refresh);
     }
 
+    /// Returns the ports that use TLS, in the order client, peer, admin.
     pub fn all(&self) -> impl Iterator<Item = &Port> {
         [&self.client, &self.peer, &self.admin]
             .into_iter()

@@ -22,13 +22,17 @@ use std::sync::Arc;
 /// Failures of one kind are logged once in so long, with a count of those that were not.
 const COMPLAINT_PAUSE_MS: u64 = 10_000;
 
+/// This node's side of a TLS handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
+    /// This node accepted the connection and is the TLS server.
     Accept,
+    /// This node opened the connection and is the TLS client.
     Dial,
 }
 
 impl Side {
+    /// Returns the value of the `side` label in metrics and logs.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Accept => "accept",
@@ -52,6 +56,7 @@ struct LastRead {
     again: bool,
 }
 
+/// The TLS configuration of one port, which is reloaded when its files change.
 pub struct Port {
     name: PortName,
     settings: PortTls,
@@ -103,6 +108,7 @@ impl Port {
         Ok(port)
     }
 
+    /// Returns the configuration for one incoming connection, after reloading changed files.
     pub fn server(&self) -> Arc<ServerConfig> {
         self.refresh();
         Arc::clone(&self.current.load().server)
@@ -114,6 +120,7 @@ impl Port {
         self.current.load().client.clone()
     }
 
+    /// Describes the current certificate and CA bundle, after reloading changed files.
     pub fn report(&self) -> PortReport {
         self.refresh();
         let current = self.current.load();
@@ -136,6 +143,7 @@ impl Port {
             && ours.roots.iter().any(|root| theirs.roots.contains(root))
     }
 
+    /// Returns the monotonic time of this port's clock, in milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.clock.monotonic_ns() / 1_000_000
     }
@@ -184,6 +192,7 @@ impl Port {
         }
     }
 
+    /// Counts a successful handshake in this port's metrics.
     pub fn succeeded(&self, side: Side) {
         match side {
             Side::Accept => self.metrics.accepted.inc(),

@@ -6,14 +6,19 @@ use rustls::SupportedCipherSuite;
 use rustls::crypto::ring::cipher_suite as suite;
 use std::path::PathBuf;
 
+/// Identifies one of the three ports that can use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortName {
+    /// The port that serves the etcd API to clients.
     Client,
+    /// The port that carries traffic between members.
     Peer,
+    /// The port of the admin service.
     Admin,
 }
 
 impl PortName {
+    /// Returns the value of the `port` label in metrics and logs.
     pub const fn label(self) -> &'static str {
         match self {
             Self::Client => "client",
@@ -81,6 +86,7 @@ impl PortTls {
         Self::showing(Own::Files { cert, key })
     }
 
+    /// Creates settings that present `own`, allow TLS 1.2 and 1.3, and do not verify callers.
     pub fn showing(own: Own) -> Self {
         Self {
             own,
@@ -106,11 +112,14 @@ impl PortTls {
     }
 }
 
+/// Whether a port requests a certificate from TLS clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Callers {
+    /// The port does not request a client certificate.
     NotAsked,
     /// One that is shown is checked; none is accepted, too.
     Optional,
+    /// The handshake fails unless the client presents a trusted certificate.
     Required,
 }
 
@@ -125,14 +134,19 @@ pub enum Allowed {
     Names(Vec<String>),
 }
 
+/// A supported TLS protocol version. Later versions compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
+    /// TLS 1.2, the default minimum version.
     Tls12,
+    /// TLS 1.3, the default maximum version.
     Tls13,
 }
 
+/// A supported TLS 1.2 cipher suite. [`cipher_suite`] looks one up by name.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CipherSuite {
+    /// The IANA name, such as `TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`.
     pub name: &'static str,
     pub(super) suite: SupportedCipherSuite,
 }

@@ -40,24 +40,31 @@ const NOBODY: PeerIncarnation = PeerIncarnation {
     },
 };
 
+/// Opens outgoing connections to peers.
 #[derive(Clone)]
 pub struct Dialer {
+    /// The real or simulated network that resolves host names and opens sockets.
     pub network: Arc<dyn Network>,
     /// TLS in both directions; `None`: plaintext in both.
     pub tls: Option<Arc<Port>>,
 }
 
+/// The reason why an outgoing peer connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
+    /// Name resolution, connecting or a socket operation failed.
     #[error("{0}")]
     Io(io::Error),
+    /// The TLS handshake failed on either side.
     #[error("TLS: {0}")]
     Tls(HandshakeFailure),
     /// The URL and this member disagree about TLS.
     #[error("{0}")]
     Scheme(&'static str),
+    /// The reply was missing or did not follow the peer protocol.
     #[error("no Quorate peer answers there: {0}")]
     Protocol(String),
+    /// The peer rejected this member's [`Hello`].
     #[error("refused by the peer: {0:?}")]
     Refused(HelloRefusal),
     /// We say no to the peer that answered.
@@ -144,7 +151,7 @@ impl Dialer {
 ///
 /// # Errors
 /// [`ConnectError`]; `Refused(Busy)` while another snapshot arrives there.
-pub fn connect_snapshot(
+pub(crate) fn connect_snapshot(
     local: &Local,
     peer: u64,
     urls: &[String],
@@ -159,7 +166,10 @@ pub fn connect_snapshot(
 }
 
 /// Asks the node at `urls` for the replicated membership, encoded, and for its epoch.
-pub fn query_membership(dialer: &Dialer, urls: &[String]) -> Result<(Vec<u8>, u64), ConnectError> {
+pub(crate) fn query_membership(
+    dialer: &Dialer,
+    urls: &[String],
+) -> Result<(Vec<u8>, u64), ConnectError> {
     let question = Hello {
         cluster_uuid: [0; 16],
         epoch: 0,

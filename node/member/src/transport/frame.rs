@@ -29,16 +29,25 @@ pub enum FrameError {
     /// The peer closed the connection within a frame.
     #[error("closed by the peer within a frame")]
     ClosedWithin,
+    /// Reading from the connection failed or timed out.
     #[error("{0}")]
     Io(io::Error),
+    /// The frame header specifies an empty or oversized message.
     #[error("a frame claims {claimed} bytes; 1 to {max} are allowed: is this a Quorate peer?")]
     Length {
+        /// The message length from the header, in bytes.
         claimed: usize,
         /// The bound in force: lower until the other side has said who it is.
         max: usize,
     },
+    /// The frame does not match its CRC-32C checksum.
     #[error("a frame is damaged: checksum {found:08x}, expected {expected:08x}")]
-    Checksum { found: u32, expected: u32 },
+    Checksum {
+        /// The checksum computed from the received length and message.
+        found: u32,
+        /// The checksum stored in the frame header.
+        expected: u32,
+    },
 }
 
 /// Appends a frame to `out`; `message` appends what is in it.
@@ -66,6 +75,7 @@ fn checksum(len: [u8; 4], rest: &[u8]) -> u32 {
 
 type Arrived<'a> = ([u8; HEADER_BYTES], &'a [u8]);
 
+/// Splits a byte stream into frames and verifies their checksums.
 pub struct FrameReader<R> {
     stream: R,
     frame_bytes_max: usize,
@@ -77,6 +87,7 @@ pub struct FrameReader<R> {
 }
 
 impl<R: Read> FrameReader<R> {
+    /// Creates a reader that accepts messages of up to [`FRAME_BYTES_MAX`] bytes.
     pub fn new(stream: R) -> Self {
         Self {
             stream,
@@ -124,7 +135,7 @@ impl<R: Read> FrameReader<R> {
     }
 
     /// Whether a whole frame has arrived already: the caller may go on without waiting.
-    pub fn has_frame(&self) -> bool {
+    pub(crate) fn has_frame(&self) -> bool {
         self.complete().is_ok_and(|len| len.is_some())
     }
 

@@ -10,7 +10,7 @@ use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 
 /// Raised when frames change their meaning; both sides must agree.
-pub const PROTOCOL_VERSION: u32 = 4;
+pub(crate) const PROTOCOL_VERSION: u32 = 4;
 
 /// Longest hello: as many URLs as there may be, each as long as it may be, and the rest.
 pub(super) const HELLO_BYTES_MAX: usize = (URLS_MAX + 1) * (URL_BYTES_MAX + 4);
@@ -18,8 +18,10 @@ pub(super) const HELLO_BYTES_MAX: usize = (URLS_MAX + 1) * (URL_BYTES_MAX + 4);
 /// First bytes of a hello: tells our peers from anything else that dials the port.
 const MAGIC: [u8; 8] = *b"quorate\n";
 
+/// What the caller wants to use a peer connection for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
+    /// A long-lived stream of Raft messages and other peer messages.
     Messages,
     /// One snapshot, so that it delays no message.
     Snapshot,
@@ -58,12 +60,14 @@ pub struct Hello {
     /// The last start of `to` that the caller has seen: an older copy learns from it what it is,
     /// even if it knows nobody whom it could ask.
     pub seen: Option<PeerStart>,
+    /// What the caller wants to use this connection for.
     pub purpose: Purpose,
     /// Where the caller is reached: a member that has not yet applied the caller's addition can
     /// answer it all the same (C15).
     pub peer_urls: Vec<String>,
 }
 
+/// The response to a [`Hello`], which accepts or rejects the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HelloReply {
     /// Whether frames may follow.
@@ -103,6 +107,7 @@ codec! {
 }
 
 impl Hello {
+    /// Appends this hello to `out` as one frame, with the magic bytes and the protocol version.
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, |to| {
             to.push(number::HELLO);
@@ -143,6 +148,7 @@ pub(super) fn check_urls(urls: &[String]) -> Result<(), DecodeError> {
 }
 
 impl HelloReply {
+    /// Appends this reply to `out` as one frame.
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, |to| {
             to.push(number::HELLO_REPLY);
@@ -150,6 +156,7 @@ impl HelloReply {
         });
     }
 
+    /// Decodes the message of a frame. Fails if it is malformed or is not a hello reply.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
         from.format("answer to a hello", number::HELLO_REPLY)?;

@@ -22,16 +22,21 @@ mod stream;
 mod transfer;
 mod turn;
 
-pub use dialer::{ConnectError, Dialer, connect_snapshot, query_membership};
+#[cfg(test)]
+pub(crate) use dialer::connect_snapshot;
+pub(crate) use dialer::query_membership;
+pub use dialer::{ConnectError, Dialer};
 pub use frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES, put_frame};
-pub use hello::{Hello, HelloReply, PROTOCOL_VERSION, Purpose};
+pub use hello::{Hello, HelloReply, Purpose};
 pub use quorate_base::codec::DecodeError;
 pub use sender::Sent;
 #[cfg(test)]
 pub(crate) use snapshot_message::SnapshotMessage;
-pub use stream::PeerStream;
-pub use transfer::{BEAT, Beat, IncomingSnapshot, SnapshotOffer, TransferError, send_snapshot};
-pub use turn::SnapshotTurn;
+#[cfg(test)]
+pub(crate) use stream::PeerStream;
+pub(crate) use transfer::{BEAT, Beat, IncomingSnapshot};
+pub use transfer::{SnapshotOffer, TransferError, send_snapshot};
+pub(crate) use turn::SnapshotTurn;
 
 use crate::metrics::PeerMetrics;
 use quorate_base::env::Listener;
@@ -43,18 +48,25 @@ use std::sync::Arc;
 /// Who we are among peers; fixed while the process lives.
 #[derive(Clone)]
 pub struct Local {
+    /// The UUID of this member's cluster. Peers with a different UUID are rejected.
     pub cluster_uuid: [u8; 16],
     /// Which life of it: members of another one are strangers.
     pub epoch: u64,
+    /// The member ID of this node.
     pub member: u64,
+    /// Identifies this data directory and its current start, so peers can detect a stale copy.
     pub life: OwnIncarnation,
+    /// The URLs that this member advertises to its peers.
     pub peer_urls: Vec<String>,
     /// Where members were reached when this one joined: whom to ask while none is known.
     pub seeds: Vec<String>,
+    /// Opens this member's outgoing peer connections.
     pub dialer: Dialer,
 }
 
+/// The network endpoints that a member uses to communicate with its peers.
 pub struct PeerPort {
+    /// The bound sockets that accept peer connections, one for each listen address.
     pub listeners: Vec<Box<dyn Listener>>,
     /// Its TLS is what callers must go through as well.
     pub dialer: Dialer,
@@ -76,7 +88,7 @@ impl Local {
 }
 
 /// Where messages and facts about connections go. Called from transport's threads; must not block.
-pub trait Sink: Send + Sync {
+pub(crate) trait Sink: Send + Sync {
     /// Messages of one peer, in order, and the bytes they came in. May drop them when it has no
     /// room.
     fn deliver(&self, from: u64, messages: Vec<PeerMessage>, bytes: usize);
@@ -115,7 +127,7 @@ pub trait Sink: Send + Sync {
     fn now_ms(&self) -> u64;
 }
 
-pub struct Transport {
+pub(crate) struct Transport {
     who: Arc<receiver::Who>,
     sink: Arc<dyn Sink>,
     acceptor: receiver::Acceptor,

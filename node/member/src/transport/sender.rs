@@ -63,6 +63,7 @@ pub(super) struct Link {
     since_ms: AtomicU64,
 }
 
+/// The outcome of an attempt to send to a peer. It never confirms delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
     /// Written, or waiting for a live connection.

@@ -27,7 +27,7 @@ const READ_BYTES: usize = 64 << 10;
 /// Bytes encrypted before they are written.
 const WRITE_BYTES: usize = 256 << 10;
 
-pub struct PeerStream {
+pub(crate) struct PeerStream {
     socket: Arc<dyn Socket>,
     session: Option<RefCell<Session>>,
 }

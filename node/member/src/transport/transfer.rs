@@ -19,19 +19,22 @@ use std::time::Duration;
 /// How often a chunk that arrived damaged is asked for again.
 const ROUNDS_MAX: usize = 5;
 /// How often a receiver that reads or installs says that it is alive.
-pub const BEAT: Duration = Duration::from_secs(1);
+pub(crate) const BEAT: Duration = Duration::from_secs(1);
 /// How often a sender hears that before it gives up: an hour, in which a slow disk reads 400 GB.
 const BEATS_MAX: u32 = 3600;
 
+/// The description of a snapshot, which the sender transmits before any chunk.
 #[derive(Clone, Debug)]
 pub struct SnapshotOffer {
     /// The term in which the snapshot was asked for; one of an older term is refused (D5).
     pub term: Term,
+    /// The last log entry that the snapshot includes, and the membership at that entry.
     pub meta: SnapshotMeta,
+    /// The encoded snapshot manifest, from which the receiver determines the chunks it needs.
     pub manifest: Arc<[u8]>,
 }
 
-pub trait IncomingSnapshot {
+pub(crate) trait IncomingSnapshot {
     /// Numbers of the chunks that are missing, ascending.
     fn missing(&self) -> Box<dyn Iterator<Item = u32> + '_>;
     /// Takes a chunk of `snapshot`. One that is damaged stays missing.
@@ -46,16 +49,21 @@ pub trait IncomingSnapshot {
 }
 
 /// Called now and then by whoever keeps the sender waiting. An error ends the transfer.
-pub type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
+pub(crate) type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
 
+/// The reason why sending or receiving a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
+    /// The connection to the receiver could not be established.
     #[error("{0}")]
     Connect(#[from] ConnectError),
+    /// A frame could not be read, or it was corrupt.
     #[error("{0}")]
     Frame(#[from] FrameError),
+    /// An intact frame did not contain a valid snapshot message.
     #[error("{0}")]
     Decode(#[from] DecodeError),
+    /// An I/O operation, such as a write to the connection, failed.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The snapshot itself: chunks that cannot be read, written or installed.
@@ -67,6 +75,7 @@ pub enum TransferError {
 }
 
 impl TransferError {
+    /// Wraps an error from reading, writing or installing a snapshot in [`Self::Snapshot`].
     pub fn snapshot(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self::Snapshot(Box::new(error))
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The right to receive a snapshot, until it is dropped. It goes wherever the files of the snapshot
 /// are still used, also beyond the connection.
 #[derive(Debug)]
-pub struct SnapshotTurn(Arc<AtomicBool>);
+pub(crate) struct SnapshotTurn(Arc<AtomicBool>);
 
 impl SnapshotTurn {
     pub fn take(taken: &Arc<AtomicBool>) -> Option<Self> {
