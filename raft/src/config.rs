@@ -20,7 +20,10 @@ pub struct Config {
     pub seed: u64,
     /// Payload bytes of one append; a single larger entry still travels, alone.
     pub append_bytes_max: usize,
+    /// Maximum number of unacknowledged appends that a leader sends to one peer. Must not be 0.
     pub inflight_appends_max: usize,
+    /// Unacknowledged payload bytes per peer at which a leader pauses replication to that peer.
+    /// One append is always allowed, whatever its size.
     pub inflight_bytes_max: usize,
     /// Payload bytes a leader holds above its commit index; beyond it proposals are refused (B16).
     pub uncommitted_bytes_max: usize,
@@ -30,8 +33,10 @@ pub struct Config {
     pub promote_lag_max: u64,
 }
 
+/// The persistent state that a member loads from disk at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
+    /// The last term and vote that were made durable.
     pub hard_state: HardState,
     /// The newest snapshot, or the base of the log. A new cluster starts with `last` 0/0 and its
     /// first membership here; a member that joins starts with the default: an empty membership.
@@ -57,6 +62,7 @@ pub struct Restored {
 /// started: everything acknowledged before is then here again, or was never committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
+    /// Log entries were lost, but the state machine is intact.
     Log,
     /// The state machine: a snapshot comes first, whatever the log holds.
     State,

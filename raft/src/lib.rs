@@ -59,7 +59,6 @@
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(clippy::wildcard_enum_match_arm)]
-#![allow(missing_docs, reason = "many names of the protocol say all there is")]
 extern crate alloc;
 
 #[macro_use]

@@ -15,8 +15,10 @@ macro_rules! mark {
     };
 }
 
+/// Whether coverage probes are recorded, which requires the `marks` feature.
 pub const ARE_COUNTED: bool = cfg!(feature = "marks");
 
+/// Does nothing, because the `marks` feature is disabled.
 #[cfg(not(feature = "marks"))]
 pub fn reach(_: &'static str) {}
 
@@ -34,6 +36,7 @@ mod counted {
         static REACHED: RefCell<BTreeSet<&'static str>> = const { RefCell::new(BTreeSet::new()) };
     }
 
+    /// Records that the current thread has reached the coverage probe `name`.
     pub fn reach(name: &'static str) {
         REACHED.with_borrow_mut(|reached| reached.insert(name));
     }

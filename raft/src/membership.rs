@@ -33,10 +33,12 @@ pub enum Change {
     AddLearner(MemberId),
     /// Add as a voter, or promote a learner.
     AddVoter(MemberId),
+    /// Removes a voter or a learner from the cluster.
     Remove(MemberId),
 }
 
 impl Change {
+    /// Returns the ID of the member that this change affects.
     pub const fn member(&self) -> MemberId {
         match self {
             Self::AddLearner(id) | Self::AddVoter(id) | Self::Remove(id) => *id,
@@ -45,6 +47,7 @@ impl Change {
 }
 
 impl Membership {
+    /// Creates a non-joint membership with the given voters and no learners.
     pub fn of_voters(voters: impl IntoIterator<Item = MemberId>) -> Self {
         Self {
             voters: voters.into_iter().collect(),
@@ -67,6 +70,7 @@ impl Membership {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
+    /// Returns whether `id` is an incoming voter, an outgoing voter or a learner.
     pub fn contains(&self, id: MemberId) -> bool {
         self.is_voter(id) || self.learners.contains(&id)
     }
@@ -81,6 +85,10 @@ impl Membership {
         self.all_voters().chain(self.learners.iter().copied())
     }
 
+    /// Returns whether the membership satisfies its invariants.
+    ///
+    /// No member has ID 0 or conflicting roles, a non-empty membership has incoming voters, and
+    /// only a joint membership has `learners_next` or a `leave_context`.
     pub fn is_consistent(&self) -> bool {
         let roles_apart = self.learners.iter().all(|id| !self.is_voter(*id))
             && self.learners_next.is_disjoint(&self.voters)

@@ -6,19 +6,25 @@ use crate::types::{EntryId, LogIndex, MemberId, ReadId, Term};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+/// One entry of the replicated log (thesis §3.5).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
+    /// The term and index, which together identify the entry across all members.
     pub id: EntryId,
+    /// The content that is applied once the entry is committed.
     pub payload: Payload,
 }
 
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
     /// The entry every leader appends at once after its election (opens commit and reads).
     Empty,
+    /// A command for the state machine. Raft does not interpret the bytes.
     Command(Arc<[u8]>),
     /// A new membership, in force from the moment it is appended.
     Membership {
+        /// The complete new membership, not a difference from the previous one.
         membership: Arc<Membership>,
         /// A command for the state machine that belongs to the change (names, addresses); may be
         /// empty, and is on the entry that leaves a joint membership.
@@ -29,6 +35,7 @@ pub enum Payload {
 /// Where a snapshot stands: everything up to `last` is contained in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMeta {
+    /// The term and index of the last entry that the snapshot includes.
     pub last: EntryId,
     /// The membership in force at `last` (not a newer one).
     pub membership: Membership,
@@ -40,9 +47,13 @@ pub struct SnapshotMeta {
 /// requests and granted answers it is the term that the campaign *would* have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
+    /// The member that sent the message.
     pub from: MemberId,
+    /// The intended recipient. Any other member ignores the message.
     pub to: MemberId,
+    /// The term that the recipient compares with its own to detect stale state (thesis §3.3).
     pub term: Term,
+    /// The request or response to deliver.
     pub message: Message,
 }
 
@@ -56,27 +67,33 @@ pub enum Message {
     },
     /// Answer to `PreVote`. A refusal carries the voter's own term in the envelope (A11).
     PreVoteResponse {
+        /// Whether the sender would vote for the candidate. This does not bind the sender.
         granted: bool,
     },
     /// Vote for me in this term.
     Vote {
+        /// The candidate's last log entry, used for the up-to-date check (thesis §3.6.1).
         last: EntryId,
         /// Set for a campaign started by leadership transfer: overrides stickiness (A17).
         transfer: bool,
     },
+    /// The response to `Vote`. It is sent only after the voter's term and vote are durable.
     VoteResponse {
+        /// Whether the sender voted for the candidate in this term.
         granted: bool,
     },
     /// Entries to append after `prev`; empty to probe or to announce a commit.
     Append {
         /// The entry before the first of `entries`.
         prev: EntryId,
+        /// Consecutive entries that start immediately after `prev`.
         entries: Vec<Entry>,
         /// The leader's commit index, clamped to what this append proves.
         commit: LogIndex,
     },
     /// Answer to `Append`, and to an installed snapshot.
     AppendResponse {
+        /// Whether the follower's log matches the leader's, and where replication should resume.
         outcome: AppendOutcome,
     },
     /// Tells a follower that needs no entries what is committed (B14). Nobody answers: if it is
@@ -93,6 +110,7 @@ pub enum Message {
         /// that began after they were registered (E2).
         round: u64,
     },
+    /// The response to `Heartbeat`, which counts toward check-quorum and read confirmation.
     HeartbeatResponse {
         /// The round it answers; 0 when it answers a heartbeat of an older term, and only teaches
         /// the newer one.
@@ -103,7 +121,9 @@ pub enum Message {
         /// The follower's own name for the batch.
         read: ReadId,
     },
+    /// The leader's response to `ReadIndex` (thesis §6.4).
     ReadIndexResponse {
+        /// The ID from the request, returned unchanged.
         read: ReadId,
         /// The floor, or `None` when the leader cannot confirm that it leads.
         floor: Option<LogIndex>,
@@ -112,10 +132,14 @@ pub enum Message {
     TimeoutNow,
 }
 
+/// A follower's result for an append, which the leader uses to track replication progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOutcome {
     /// The log agrees and is durable up to here.
-    Matched { last: LogIndex },
+    Matched {
+        /// The highest index that is known to match the leader's log and is durable.
+        last: LogIndex,
+    },
     /// `prev` is not in the log.
     Conflict {
         /// Index of the `prev` that was refused: tells stale refusals apart (B4).

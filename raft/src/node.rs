@@ -63,6 +63,7 @@ impl Node {
         })
     }
 
+    /// Advances the logical clock by one tick, which drives heartbeats and all timeouts.
     pub fn tick(&mut self, out: &mut Output) {
         let turn = match &mut self.role {
             Role::Follower => follower::tick(&mut self.common, out),
@@ -275,6 +276,7 @@ impl Node {
         self.finish(Turn::Stay, out);
     }
 
+    /// Returns whether this member is under repair, and so cannot vote ([`crate::Repair`]).
     pub fn is_repairing(&self) -> bool {
         self.common.repair.is_some()
     }

@@ -30,16 +30,21 @@ pub struct Output {
 /// Something to make durable, as one unit. The order within: hard state, cut, entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persist {
+    /// The ID to pass to [`crate::Node::persisted`] once this write is durable.
     pub id: PersistId,
+    /// The term and vote to write, or `None` if they are unchanged since the previous write.
     pub hard_state: Option<HardState>,
     /// Entries to append. The first may stand at or below the last one written: then the log is
     /// first cut at that position (a logical record in the WAL, never an overwrite).
     pub entries: Vec<Entry>,
 }
 
+/// The result of a linearizable read that was registered with [`crate::Node::read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadFloor {
+    /// The ID that the caller chose when it registered the read.
     pub read: ReadId,
+    /// The index that must be applied before the read is served, unless the read was dropped.
     pub outcome: ReadOutcome,
 }
 
@@ -55,70 +60,99 @@ pub enum ReadOutcome {
 /// A peer that cannot be served from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotWanted {
+    /// The peer that the driver must send a snapshot to.
     pub to: MemberId,
     /// The term we lead: what the receiver's [`crate::Node::install_snapshot`] must be given, even
     /// if we have moved on to another term meanwhile (D5).
     pub term: Term,
+    /// The snapshot must include all entries up to this index.
     pub at_least: LogIndex,
 }
 
+/// The Raft role of a member (thesis §3.3), without the state that belongs to the role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleKind {
+    /// Replicates the leader's log, or waits for a leader. Learners also have this role.
     Follower,
     /// Asks whether a campaign would succeed (thesis §9.6).
     PreCandidate,
+    /// Has incremented its term and is requesting votes (thesis §3.4).
     Candidate,
+    /// Accepts proposals and replicates them to the other members (thesis §3.5).
     Leader,
 }
 
 /// A fact for logs, metrics and scripts. The core never logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
+    /// The local member switched to a different role.
     RoleChanged {
+        /// The role before the transition.
         from: RoleKind,
+        /// The role after the transition.
         to: RoleKind,
+        /// The member's term after the transition.
         term: Term,
+        /// The event that caused the transition.
         why: RoleChange,
     },
     /// The known leader changed (`None`: nobody is known to lead).
     LeaderChanged {
+        /// The new leader, or `None` if no leader is known.
         leader: Option<MemberId>,
+        /// The local member's term at the time of the change.
         term: Term,
     },
+    /// The local member rejected a vote or pre-vote request.
     VoteRefused {
+        /// The member that requested the vote.
         candidate: MemberId,
+        /// The reason why the request was rejected.
         why: Refusal,
     },
     /// A membership came into force or was rolled back.
     MembershipChanged {
+        /// The log index of the membership that is now in effect.
         index: LogIndex,
         /// Whether a cut of the log restored it.
         rolled_back: bool,
     },
+    /// Entries that conflicted with the leader's log or snapshot were discarded.
     LogCut {
+        /// The index of the first discarded entry. All later entries were discarded too.
         from: LogIndex,
     },
     /// A transfer of leadership ended without the target leading.
     TransferAborted {
+        /// The member that was meant to become leader.
         to: MemberId,
     },
     /// A message was ignored because its sender cannot know better.
     MessageIgnored {
+        /// The sender, or the local member if a local call was ignored.
         from: MemberId,
+        /// The kind of input and why it was ignored, as text for logs.
         what: &'static str,
     },
+    /// A snapshot from the leader was accepted, and the log now starts after it.
     SnapshotInstalled {
+        /// The term and index of the last entry that the snapshot includes.
         last: EntryId,
     },
 }
 
+/// The event that caused a [`Notice::RoleChanged`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
+    /// The election timeout elapsed without contact from a leader.
     ElectionTimeout,
+    /// [`crate::Node::campaign`] was called, or the leader is transferring leadership here.
     CampaignRequested,
+    /// A quorum granted the member's pre-vote or vote request.
     Won,
     /// A quorum said no, or a higher term or a leader was seen.
     Lost,
+    /// A message with a higher term arrived (thesis §3.3).
     HigherTerm,
     /// Heard from too few voters for an election timeout (thesis §6.2).
     QuorumLost,
@@ -126,28 +160,42 @@ pub enum RoleChange {
     Removed,
 }
 
+/// The reason why a member rejected a vote or pre-vote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
+    /// The candidate's log is less up to date than the voter's (thesis §3.6.1).
     LogBehind {
+        /// The last entry in the voter's log.
         ours: EntryId,
+        /// The last entry in the candidate's log.
         theirs: EntryId,
     },
+    /// The voter has already voted for this other member in the same term.
     AlreadyVoted(MemberId),
+    /// The voter still recognizes this member as the leader (thesis §4.2.3).
     LeaderAlive(MemberId),
+    /// The request has a lower term than the voter's current term.
     OldTerm,
     /// We are under repair: our log may lack what we have acknowledged.
     Repairing,
 }
 
+/// A point-in-time view of a member's Raft state, returned by [`crate::Node::status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
+    /// The member that this status describes.
     pub id: MemberId,
+    /// The member's role in its current term.
     pub role: RoleKind,
+    /// The current term, which may not be durable yet.
     pub term: Term,
+    /// The leader of the current term, or `None` if no leader is known.
     pub leader: Option<MemberId>,
+    /// The highest index that this member knows to be committed.
     pub commit: LogIndex,
     /// Handed out for applying up to here.
     pub applied: LogIndex,
+    /// The term and index of the last log entry, which may not be durable yet.
     pub last: EntryId,
     /// Longest prefix durable here.
     pub durable: LogIndex,
@@ -157,20 +205,25 @@ pub struct Status {
     pub membership_index: LogIndex,
     /// Whether that entry has committed and the membership is not joint.
     pub membership_settled: bool,
+    /// The target of the leadership transfer in progress. Always `None` on a non-leader.
     pub transferring_to: Option<MemberId>,
     /// On the leader: one row per peer.
     pub peers: Vec<PeerStatus>,
 }
 
+/// The leader's view of the replication progress of one member, which may be the leader itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
+    /// The member that this row describes.
     pub id: MemberId,
     /// Known durable up to here.
     pub matched: LogIndex,
+    /// The index of the next entry to send to the member (`nextIndex` in the Raft paper).
     pub next: LogIndex,
     /// Ticks since it last accepted us as leader in this term, `None` if it never has; 0 for
     /// ourselves.
     pub silent_ticks: Option<u32>,
+    /// Whether replication to the member is paused until a snapshot transfer completes.
     pub snapshotting: bool,
     /// It is under repair ([`crate::Repair`]): it has no vote, and `matched` stays 0.
     pub repairing: bool,

@@ -8,8 +8,10 @@ use crate::membership::Membership;
 use crate::types::MemberId;
 use alloc::collections::BTreeSet;
 
+/// The state of an election or pre-vote, given the responses received so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tally {
+    /// A quorum has granted its vote.
     Won,
     /// A quorum can no longer be reached.
     Lost,
@@ -17,6 +19,7 @@ pub enum Tally {
     Open,
 }
 
+/// Returns the smallest number of voters that is more than half of `size`.
 pub const fn majority(size: usize) -> usize {
     size / 2 + 1
 }
@@ -46,6 +49,8 @@ fn reached_by_majority(voters: &BTreeSet<MemberId>, value: impl Fn(MemberId) -> 
     best
 }
 
+/// Returns whether `yes` holds for a majority of the voters, in both sets if the membership is
+/// joint.
 pub fn agrees(membership: &Membership, yes: impl Fn(MemberId) -> bool) -> bool {
     let by_majority = |voters: &BTreeSet<MemberId>| {
         voters.iter().filter(|id| yes(**id)).count() >= majority(voters.len())
@@ -53,6 +58,7 @@ pub fn agrees(membership: &Membership, yes: impl Fn(MemberId) -> bool) -> bool {
     by_majority(&membership.voters) && (!membership.is_joint() || by_majority(&membership.outgoing))
 }
 
+/// Counts the votes in an election. `vote` returns `None` for a voter that has not responded.
 pub fn tally(membership: &Membership, vote: impl Fn(MemberId) -> Option<bool>) -> Tally {
     if agrees(membership, |id| vote(id) == Some(true)) {
         Tally::Won

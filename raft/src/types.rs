@@ -27,17 +27,21 @@ pub struct PersistId(pub u64);
 pub struct EntryId {
     /// Term of the leader that created the entry.
     pub term: Term,
+    /// The entry's position in the log, starting at 1.
     pub index: LogIndex,
 }
 
 /// What a member must never forget: its term and whom it voted for in it (thesis, figure 3.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
+    /// The latest term that the member has seen (`currentTerm` in the Raft paper).
     pub term: Term,
+    /// The candidate that the member voted for in `term`, or `None` if it has not voted.
     pub vote: Option<MemberId>,
 }
 
 impl LogIndex {
+    /// Returns the index immediately after this one.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)

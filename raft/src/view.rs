@@ -37,6 +37,7 @@ impl Node {
         }
     }
 
+    /// Returns the latest membership in the log, which is in effect even if it is uncommitted.
     pub fn membership(&self) -> &Membership {
         self.common.log.membership()
     }
@@ -60,10 +61,12 @@ impl Node {
         self.common.log.term_at(index)
     }
 
+    /// Returns the leader of the current term, or `None` if no leader is known.
     pub fn leader(&self) -> Option<MemberId> {
         self.common.leader()
     }
 
+    /// Returns the local member's ID, as set in [`crate::Config::id`].
     pub fn id(&self) -> MemberId {
         self.common.id()
     }
@@ -78,6 +81,7 @@ impl Node {
         self.common.hard_state
     }
 
+    /// Returns the member's role in its current term.
     pub fn role(&self) -> RoleKind {
         match &self.role {
             Role::Follower => RoleKind::Follower,
@@ -87,10 +91,12 @@ impl Node {
         }
     }
 
+    /// Returns the highest index that this member knows to be committed.
     pub fn commit(&self) -> LogIndex {
         self.common.commit()
     }
 
+    /// Returns the term and index of the last log entry, or of the snapshot if the log is empty.
     pub fn last(&self) -> EntryId {
         self.common.log.last()
     }

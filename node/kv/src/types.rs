@@ -334,13 +334,16 @@ pub struct Compare {
 
 /// What a [`Compare`] looks at, with its operand. A missing key has 0 everywhere and no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "named as in etcd")]
 pub enum CompareTarget {
+    /// Compares the number of puts since the key was created, including the first one.
     Version(i64),
+    /// Compares the revision that created the key.
     Create(Revision),
+    /// Compares the revision that last modified the key.
     Mod(Revision),
     /// The value; never true for a missing key, whatever the operator.
     Value(Bytes),
+    /// Compares the ID of the lease attached to the key, which is 0 if there is none.
     Lease(LeaseId),
     /// A target outside etcd's enumeration: compares as equal.
     Unknown,
@@ -348,11 +351,14 @@ pub enum CompareTarget {
 
 /// The operator of a [`Compare`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "named as in etcd")]
 pub enum CompareResult {
+    /// True if the key's target field equals the operand.
     Equal,
+    /// True if the key's target field is greater than the operand.
     Greater,
+    /// True if the key's target field is less than the operand.
     Less,
+    /// True if the key's target field differs from the operand.
     NotEqual,
     /// An operator outside etcd's enumeration: always true.
     Unknown,
@@ -373,10 +379,12 @@ impl CompareResult {
 
 /// One step of a [`Txn`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "named as in etcd")]
 pub enum TxnOp {
+    /// Reads a key range, including the changes made earlier in the transaction.
     Range(RangeRequest),
+    /// Creates or overwrites one key.
     Put(Put),
+    /// Deletes all keys in a key range.
     DeleteRange(DeleteRange),
     /// A transaction within: its compares see the state before the outermost one.
     Txn(Txn),
@@ -396,16 +404,21 @@ pub struct TxnResult {
 /// Answer to one [`TxnOp`]. `revision` is that of its header: the revision before the txn, one
 /// more as soon as the txn has changed something.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "named as in etcd")]
 pub enum TxnOpResult {
     /// Of a range; the header's revision is in it.
     Range(RangeResult),
+    /// The response to a [`TxnOp::Put`].
     Put {
+        /// The header revision, at which the transaction's writes become visible.
         revision: Revision,
+        /// The previous key-value pair, if it was requested.
         result: PutResult,
     },
+    /// The response to a [`TxnOp::DeleteRange`].
     DeleteRange {
+        /// The header revision. It is unchanged if the transaction has modified nothing so far.
         revision: Revision,
+        /// The number of deleted keys and, if requested, their previous key-value pairs.
         result: DeleteRangeResult,
     },
     /// Of a txn within; its header carries revision 0.

@@ -32,6 +32,7 @@ pub enum Fault {
     DoneAnd503,
 }
 
+/// Every [`Fault`] variant, for tests that inject each one in sequence.
 pub const FAULTS: [Fault; 5] = [
     Fault::Before,
     Fault::After,
@@ -43,8 +44,10 @@ pub const FAULTS: [Fault; 5] = [
 /// The objects, by path.
 pub type Objects = BTreeMap<String, Value>;
 
+/// The state of the simulated API server: its objects, injected faults and recorded calls.
 #[derive(Default)]
 pub struct Store {
+    /// The current objects, keyed by URL path. Direct edits do not update `resourceVersion`.
     pub objects: Objects,
     /// Older states, the newest last.
     history: Vec<Objects>,
@@ -111,12 +114,14 @@ fn target(path: &str) -> Target {
 }
 
 impl Api {
+    /// Locks the server's state. API calls block until the guard is dropped.
     pub fn store(&self) -> MutexGuard<'_, Store> {
         self.0
             .lock()
             .expect("nothing panics while it holds the store")
     }
 
+    /// Creates a Kubernetes client that calls this server in process. Requires a Tokio runtime.
     pub fn client(&self) -> Client {
         let api = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
@@ -267,6 +272,7 @@ impl Store {
         Ok(self.objects[&path].clone())
     }
 
+    /// Returns [`Self::clock`] as an RFC 3339 timestamp, the format of Kubernetes metadata.
     pub fn time(&self) -> String {
         let at = k8s_openapi::jiff::Timestamp::from_second(self.clock);
         at.expect("a time").to_string()
@@ -436,6 +442,8 @@ impl Store {
         self.put(path, next);
     }
 
+    /// Returns the current object with this name in [`NAMESPACE`], or `None` if it does not exist.
+    /// `resource` is the plural name, such as `pods`.
     pub fn object(&self, resource: &str, name: &str) -> Option<&Value> {
         self.objects
             .get(&format!("{}/{name}", collection(resource)))

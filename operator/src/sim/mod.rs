@@ -1,6 +1,5 @@
 //! A simulated Kubernetes, and the operator as one of its clients: for the tests of this crate and
 //! for the simulator. Not part of a release.
-#![allow(missing_docs, reason = "the inside, which may change at any time")]
 
 pub mod api;
 pub mod controllers;
@@ -25,7 +24,9 @@ pub struct Operator {
 pub struct Pass {
     /// The step that it planned: its name, and all of it.
     pub step: Option<(&'static str, String)>,
+    /// The error from the step or from the pass itself, or `None` if nothing failed.
     pub failure: Option<String>,
+    /// How soon the operator wants to run the next pass.
     pub requeue: Requeue,
 }
 
