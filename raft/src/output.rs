@@ -150,7 +150,7 @@ pub enum RoleChange {
     CampaignRequested,
     /// A quorum granted the member's pre-vote or vote request.
     Won,
-    /// A quorum said no, or a higher term or a leader was seen.
+    /// A quorum rejected the candidate, or it heard from a leader.
     Lost,
     /// A message with a higher term arrived (thesis §3.3).
     HigherTerm,
@@ -207,7 +207,7 @@ pub struct Status {
     pub membership_settled: bool,
     /// The target of the leadership transfer in progress. Always `None` on a non-leader.
     pub transferring_to: Option<MemberId>,
-    /// On the leader: one row per peer.
+    /// On the leader: one row for each member, including the leader.
     pub peers: Vec<PeerStatus>,
 }
 

@@ -15,7 +15,7 @@ const NAMESPACE: &str = "production";
 const MEMBERS: usize = 5;
 
 const CLASS: &str = "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: fast}\n\
-    provisioner: kube.quorate.dev\nreclaimPolicy: Delete\nallowVolumeExpansion: true\n\
+    provisioner: e2e.quorate.dev\nreclaimPolicy: Delete\nallowVolumeExpansion: true\n\
     volumeBindingMode: WaitForFirstConsumer\n";
 
 /// What the example says, and what it says here.

@@ -173,7 +173,7 @@ pub const AWAITS_AUTH: Status = Status::fixed(
     "quorate: this cluster is new, and serves once its users are set up",
 );
 
-/// The member starts, or installs a snapshot.
+/// A write has come through a console that is read-only.
 pub const READ_ONLY: Status = Status::fixed(
     Code::PermissionDenied,
     "quorate: the console of this member is read-only (--console=read-only)",

@@ -1,7 +1,7 @@
 //! `quorate wal inspect DIR`: what is in a data directory, and what a start would make of it.
 //!
-//! Reads only: it takes no lock, syncs nothing and repairs nothing, so that it may be used on a
-//! directory in use (then the end of the log is a moment's) and on a damaged one.
+//! It only reads, so it is safe on a damaged directory. It rejects a directory that a member is
+//! using.
 
 use super::error::{Error, IoContext};
 use super::identity::{self, Copies, Identity};

@@ -64,7 +64,7 @@ pub struct WalOptions {
     pub incarnation: u64,
     /// Whether this directory has been a member's: then a log must be there, and none is created.
     pub was_member: bool,
-    /// Length of a segment file, at least [`SEGMENT_BYTES_MIN`]; a longer record gets a longer
+    /// Length of a segment file, at least `SEGMENT_BYTES_MIN`; a longer record gets a longer
     /// file. On a small volume files are shorter.
     pub segment_bytes: u32,
 }
