@@ -148,7 +148,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// What takes too long for every change: `--long`, or by its name.
+/// These run only with `--long`, by name, or in their rotation.
 pub const LONG: &[Scenario] = &[
     Scenario {
         name: "tells",
@@ -217,29 +217,23 @@ pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
 /// The scenarios that CI runs for every commit.
 const ALWAYS: &[&str] = &[
-    "crd", "examples", "cel", "image", "install", "scale", "harm", "tls",
+    "crd", "examples", "cel", "image", "install", "scale", "harm",
 ];
 
-/// CI adds one of these groups for each commit. The groups take about the same time.
-const ROTATION: &[&[&str]] = &[
-    &[
-        "ends",
-        "volumes",
-        "changes",
-        "manual",
-        "users",
-        "plugin",
-        "recover",
-        "production",
-        "retain",
-        "leave",
-        "upgrade",
-        "kills",
-    ],
-    &[
-        "tells", "mishaps", "blind", "switch", "two", "hundred", "fleet", "full", "store",
-        "objects",
-    ],
+/// Three of four commits add one of these groups.
+const SHORT_GROUPS: [&[&str]; 3] = [
+    &["tls", "changes", "volumes"],
+    &["manual", "users", "plugin", "upgrade", "leave"],
+    &["recover", "production", "kills", "retain", "ends"],
+];
+
+/// Every fourth commit adds one of these groups.
+const LONG_GROUPS: [&[&str]; 5] = [
+    &["tells", "mishaps", "blind"],
+    &["switch", "two", "full", "objects"],
+    &["hundred"],
+    &["fleet"],
+    &["store"],
 ];
 
 /// Returns all scenarios in the order in which they run.
@@ -249,7 +243,9 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
 
 /// Returns whether CI runs a scenario for the commit with this rotation number.
 pub fn is_in_rotation(scenario: &Scenario, rotation: usize) -> bool {
-    let group = ROTATION[rotation % ROTATION.len()];
+    let period = SHORT_GROUPS.len() + 1;
+    let long = LONG_GROUPS[rotation / period % LONG_GROUPS.len()];
+    let group = SHORT_GROUPS.get(rotation % period).unwrap_or(&long);
     ALWAYS.contains(&scenario.name) || group.contains(&scenario.name)
 }
 
@@ -261,8 +257,12 @@ mod tests {
     #[test]
     fn the_rotation_runs_every_scenario_and_names_no_other() {
         let existing: BTreeSet<&str> = all().map(|scenario| scenario.name).collect();
-        let scheduled = [ALWAYS, &ROTATION.concat()].concat();
+        let scheduled = [ALWAYS, &SHORT_GROUPS.concat(), &LONG_GROUPS.concat()].concat();
         assert_eq!(BTreeSet::from_iter(scheduled), existing);
+        for scenario in all() {
+            let runs = (0..20).any(|rotation| is_in_rotation(scenario, rotation));
+            assert!(runs, "{}", scenario.name);
+        }
         assert!(PORTABLE.iter().all(|name| existing.contains(name)));
     }
 }
