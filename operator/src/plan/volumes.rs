@@ -8,7 +8,7 @@ use super::objects::raise_to;
 use super::{Decision, Facts, Reason, Step, note};
 use crate::desired::VolumePolicy;
 use crate::ids::{ClusterUuid, Slot, VolumeUid};
-use crate::observed::{LifeState, NodeState, Pending, Stamp, VolumeView};
+use crate::observed::{InstanceView, LifeState, NodeState, Pending, Stamp, VolumeView};
 use crate::record::Newcomer;
 
 /// Whether the slot's volume is the newcomer's, or the step towards that.
@@ -51,11 +51,7 @@ fn release(facts: &Facts, slot: Slot, volume: &VolumeView, reason: Reason) -> De
                 && life.state != LifeState::Stopping
                 && life.volume.as_ref() == Some(&volume.uid) =>
         {
-            Decision::Act(Step::StopSlot {
-                slot,
-                uid: life.uid.clone(),
-                asking: None,
-            })
+            Decision::Act(restart(slot, life))
         }
         _ => Decision::Wait(note(
             reason,
@@ -70,17 +66,25 @@ fn mounted(facts: &Facts, slot: Slot, volume: &VolumeView) -> Decision {
         return Decision::Pass;
     };
     let elsewhere = life.volume.as_ref().is_some_and(|held| *held != volume.uid);
-    // kubernetes/kubernetes#74374: a pod that was created while its claim went stays pending.
-    let orphaned = life.state == LifeState::Pending(Pending::VolumeMissing);
     let leaving = matches!(life.state, LifeState::Stopping | LifeState::Dead(_));
-    if (elsewhere || orphaned) && !leaving {
-        return Decision::Act(Step::StopSlot {
-            slot,
-            uid: life.uid.clone(),
-            asking: None,
-        });
+    if (elsewhere || is_orphaned(life)) && !leaving {
+        return Decision::Act(restart(slot, life));
     }
     Decision::Pass
+}
+
+/// A pod that was created while its PVC was being deleted stays pending until it is recreated
+/// (kubernetes/kubernetes#74374).
+fn is_orphaned(life: &InstanceView) -> bool {
+    life.state == LifeState::Pending(Pending::VolumeMissing)
+}
+
+fn restart(slot: Slot, life: &InstanceView) -> Step {
+    Step::StopSlot {
+        slot,
+        uid: life.uid.clone(),
+        asking: None,
+    }
 }
 
 /// Another volume than the newcomer's is in the slot.
@@ -122,6 +126,9 @@ fn displace(
             _ => {
                 if let Some(step) = raise_to(facts, slot) {
                     return Decision::Act(step);
+                }
+                if let Some(life) = facts.life(slot).filter(|life| is_orphaned(life)) {
+                    return Decision::Act(restart(slot, life));
                 }
             }
         }

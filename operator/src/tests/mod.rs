@@ -8,6 +8,7 @@ mod kubernetes;
 mod manifests;
 mod matrix;
 mod newcomer;
+mod orphaned_pod;
 mod rng;
 mod scripts;
 mod settings;

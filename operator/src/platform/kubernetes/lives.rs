@@ -151,6 +151,11 @@ fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, 
     };
     let (pending, trouble) = match claim {
         None => (Pending::VolumeMissing, why),
+        // The scheduler looked before the PVC was created again. It may not look again for five
+        // minutes, so the pod is treated like one that has no PVC.
+        Some(claim) if is_bound(claim) && is_about_a_missing_claim(&why) => {
+            (Pending::VolumeMissing, why)
+        }
         // A class may wait for the pod to find a machine: then the claim is not what is in the way.
         Some(claim) if !is_bound(claim) && is_about_volumes(&why) => {
             (Pending::VolumeUnbound, unbound(claim, &why))
@@ -179,6 +184,13 @@ fn is_about_volumes(why: &str) -> bool {
     ["persistentvolume", "persistent volume", "storageclass"]
         .iter()
         .any(|word| why.contains(word))
+}
+
+fn is_about_a_missing_claim(why: &str) -> bool {
+    why.split("persistentvolumeclaim \"").skip(1).any(|rest| {
+        let verdict = rest.split_once("\" ").map_or("", |(_, verdict)| verdict);
+        verdict.starts_with("not found") || verdict.starts_with("is being deleted")
+    })
 }
 
 fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
@@ -415,6 +427,28 @@ mod tests {
         let creating = of(&container(&waiting("ContainerCreating"), 0, &json!({})));
         assert_eq!(creating.state, LifeState::Starting);
         assert!(!creating.ready, "a Ready condition is left over");
+    }
+
+    #[test]
+    fn outdated_verdict_about_a_missing_claim_is_recognized() {
+        let mut bound = claim("2026-01-01T00:00:10Z");
+        bound.status = serde_json::from_value(json!({"phase": "Bound"})).unwrap();
+        for (verdict, wanted) in [
+            (
+                r#"persistentvolumeclaim "data-orders-1" not found"#,
+                Pending::VolumeMissing,
+            ),
+            (
+                r#"persistentvolumeclaim "data-orders-1" is being deleted"#,
+                Pending::VolumeMissing,
+            ),
+            ("1 Insufficient cpu. not found", Pending::Unschedulable),
+        ] {
+            let status = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled",
+                "status": "False", "message": format!("0/1 nodes are available: {verdict}.")}]});
+            let seen = view(&pod(&status), Some(&bound), None, NOW);
+            assert_eq!(seen.state, LifeState::Pending(wanted), "{verdict}");
+        }
     }
 
     #[test]
