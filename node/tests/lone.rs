@@ -67,11 +67,15 @@ impl Lone {
         Self::of(node, data).await
     }
 
-    /// Connects, once the node has a leader.
+    /// Connects once the node has published its name. That is its last own log entry.
     pub async fn of(node: Node, data: TempDir) -> Self {
         let client = node.client(Caller::NODE);
         let call = client.call(Terms::default());
-        until("a leader", async || call.member_list(true).await.is_ok()).await;
+        let has_published = async || {
+            let status = call.member_list(true).await;
+            status.is_ok_and(|it| it.members.iter().any(|member| !member.name.is_empty()))
+        };
+        until("the member to publish its name", has_published).await;
         let endpoint = Endpoint::from_shared(format!("http://{}", node.client_addrs()[0]));
         let channel = endpoint
             .expect("an address")

@@ -1,6 +1,6 @@
 //! Data directories that are wiped, swapped, rolled back or in use: never a vote from them.
 
-use super::harness::{Cluster, copy, http, spawn_node, wait_for};
+use super::harness::{Cluster, copy, free_ports, http, spawn_node, wait_for};
 use super::writers::{Writers, judge};
 use std::fs;
 
@@ -12,6 +12,8 @@ fn a_second_process_on_a_directory_is_refused_and_told_who_holds_it() {
         format!("--data-dir={}", cluster.data(0).display()),
         "--listen-client-urls=http://127.0.0.1:1".to_owned(),
         "--advertise-client-urls=http://127.0.0.1:1".to_owned(),
+        format!("--listen-peer-urls=http://127.0.0.1:{}", free_ports()),
+        "--initial-advertise-peer-urls=http://localhost:2380".to_owned(),
     ];
     let log = cluster.dir.path().join("second.log");
     let mut args = args.to_vec();
