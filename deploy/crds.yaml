@@ -1955,6 +1955,13 @@ spec:
                   What is done when a member is lost: `Replace` replaces it by a new member with the same
                   ordinal, `Report` only reports it.
                 properties:
+                  corruptMember:
+                    description: What is done about one kind of loss.
+                    enum:
+                    - Replace
+                    - Report
+                    nullable: true
+                    type: string
                   crashLoop:
                     default: Report
                     description: "Action when a member's container is in a crash loop. Default: `Report`."

@@ -1957,6 +1957,13 @@ spec:
                   What is done when a member is lost: `Replace` replaces it by a new member with the same
                   ordinal, `Report` only reports it.
                 properties:
+                  corruptMember:
+                    description: What is done about one kind of loss.
+                    enum:
+                    - Replace
+                    - Report
+                    nullable: true
+                    type: string
                   crashLoop:
                     default: Report
                     description: "Action when a member's container is in a crash loop. Default: `Report`."
@@ -4073,6 +4080,8 @@ spec:
       message: "spec.tls.client.mode: Disabled: clients and members talk in the clear"
     - expression: object.spec.tls.peer.mode != 'Disabled'
       message: "spec.tls.peer.mode: Disabled: members talk to each other in the clear"
+    - expression: "!has(object.spec.repair.corruptMember)"
+      message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -549,6 +549,12 @@ fn repair(spec: &KvClusterSpec, found: &mut Findings) -> Repair {
             );
         }
     }
+    if spec.repair.corrupt_member.is_some() {
+        found.warn(
+            "spec.repair.corruptMember is deprecated and ignored, because members repair damaged \
+             data automatically; remove the field",
+        );
+    }
     let threshold = spec.repair.crash_loop_threshold;
     if !(2..=100).contains(&threshold) {
         let path = "spec.repair.crashLoopThreshold";

@@ -28,6 +28,8 @@ spec:
       message: "spec.tls.client.mode: Disabled: clients and members talk in the clear"
     - expression: object.spec.tls.peer.mode != 'Disabled'
       message: "spec.tls.peer.mode: Disabled: members talk to each other in the clear"
+    - expression: "!has(object.spec.repair.corruptMember)"
+      message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

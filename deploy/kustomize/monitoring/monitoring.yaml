@@ -1,5 +1,5 @@
 # Scraping and alerts, for the Prometheus operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f00d48296a5abf5c. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ad9ae9f849908e80. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -1,5 +1,5 @@
 # The operator for the KvClusters of its own namespace, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f00d48296a5abf5c. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ad9ae9f849908e80. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,5 +1,5 @@
 # What the operator may reach and who may reach it.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f00d48296a5abf5c. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ad9ae9f849908e80. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest f00d48296a5abf5c. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ad9ae9f849908e80. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -378,6 +378,8 @@ spec:
       message: "spec.tls.client.mode: Disabled: clients and members talk in the clear"
     - expression: object.spec.tls.peer.mode != 'Disabled'
       message: "spec.tls.peer.mode: Disabled: members talk to each other in the clear"
+    - expression: "!has(object.spec.repair.corruptMember)"
+      message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

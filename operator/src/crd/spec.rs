@@ -362,6 +362,9 @@ pub struct RepairSpec {
     /// How long a new member may take to catch up. After that it is removed and added again.
     #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
     pub learner_deadline: String,
+    /// Deprecated and ignored. A member repairs damaged data from the other members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub corrupt_member: Option<RepairAction>,
 }
 
 impl Default for RepairSpec {
@@ -372,6 +375,7 @@ impl Default for RepairSpec {
             crash_loop: RepairAction::Report,
             crash_loop_threshold: 5,
             learner_deadline: "15m".to_owned(),
+            corrupt_member: None,
         }
     }
 }

@@ -77,6 +77,11 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "member_addresses_use_the_domain_of_the_spec",
     ),
     (
+        "repair.corruptMember",
+        "manifests.rs",
+        "deprecated_corrupt_member_is_accepted_with_a_warning",
+    ),
+    (
         "tls.client.duration",
         "kubernetes/certificates.rs",
         "certificates_are_valid_for_as_long_as_the_spec_says",
@@ -163,7 +168,7 @@ fn every_field_of_the_spec_has_an_effect_or_is_refused_by_name() {
 #[test]
 fn tests_that_show_an_effect_elsewhere_are_there() {
     for (path, file, test) in ELSEWHERE {
-        let file = format!("{}/tests/{file}", env!("CARGO_MANIFEST_DIR"));
+        let file = format!("{}/src/tests/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(&file).expect(&file);
         assert!(text.contains(&format!("fn {test}(")), "spec.{path}: {test}");
     }

@@ -41,6 +41,23 @@ fn every_example_of_the_repository_is_valid() {
 }
 
 #[test]
+fn deprecated_corrupt_member_is_accepted_with_a_warning() {
+    let desired = |spec: &str| {
+        let cluster = check(&format!("{HEAD}spec: {spec}\n")).expect("valid");
+        validate(&cluster, &Record::default(), member_settings).expect("valid")
+    };
+    for action in ["Report", "Replace"] {
+        let mut with = desired(&format!("{{repair: {{corruptMember: {action}}}}}"));
+        let warning = with.warnings.pop().expect("a warning");
+        assert!(
+            warning.starts_with("spec.repair.corruptMember is deprecated"),
+            "{warning}"
+        );
+        assert_eq!(with, desired("{}"));
+    }
+}
+
+#[test]
 fn omitted_fields_have_the_documented_defaults() {
     let spec = check(&format!("{HEAD}spec: {{}}\n")).expect("valid").spec;
     assert_eq!((spec.replicas, spec.storage.size.as_str()), (3, "8Gi"));
