@@ -33,7 +33,7 @@ pub struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate up deploy/examples/kvcluster.yaml      run a cluster on this machine
+  quorate up                                     run a cluster on this machine
   quorate put greeting hello                     write a key
   quorate get greeting                           read it back
   quorate ls                                     what is there

@@ -469,3 +469,41 @@ fn users_and_roles_are_what_the_manifest_declares() {
     assert!(works("user get ada"), "users are left to clients");
     assert!(!up.log().contains("second"), "{}", up.log());
 }
+
+#[test]
+fn up_without_a_manifest_writes_one_and_keeps_the_changes_to_it() {
+    let up = Up::new(1);
+    let once = || {
+        let mut command = crate::guard::quorate();
+        command
+            .args(["up", "--once", "--timeout=60s", "--data-dir"])
+            .arg(up.data());
+        let output = command
+            .arg(format!("--base-port={}", up.base))
+            .output()
+            .expect("up runs");
+        assert!(output.status.success(), "{output:?}");
+        let members = up.status("/members").expect("a status");
+        (
+            members.as_array().map(Vec::len),
+            String::from_utf8_lossy(&output.stderr).into_owned(),
+        )
+    };
+    let manifest = up.data().join("kvcluster.yaml");
+    let (members, stderr) = once();
+    assert_eq!(members, Some(3));
+    assert!(
+        stderr.contains(&format!("The manifest is {}.", manifest.display())),
+        "{stderr}"
+    );
+
+    let text = fs::read_to_string(&manifest).expect("up has written it");
+    let edited = text.replace("replicas: 3", "replicas: 1");
+    fs::write(&manifest, &edited).expect("it can be edited");
+    assert_eq!(once().0, Some(1));
+
+    // A lost file comes back as it was, and not with three members.
+    fs::remove_file(&manifest).expect("it can be deleted");
+    assert_eq!(once().0, Some(1));
+    assert_eq!(fs::read_to_string(&manifest).expect("it is back"), edited);
+}

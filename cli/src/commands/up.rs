@@ -24,10 +24,14 @@ use crate::text::printable;
 /// Time `--once` may take when `--timeout` is not given.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The data directory of the built-in manifest, whose cluster has the name `local`.
+const BUILT_IN_DIR: &str = ".quorate/local";
+
 /// Options of `up`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
+  quorate up                                        three members, from a built-in manifest
   quorate up deploy/examples/kvcluster.yaml
   quorate up cluster.yaml --base-port 12379 --data-dir /tmp/demo
   quorate up cluster.yaml --once --timeout 30s      converge, print the table, stop
@@ -39,9 +43,10 @@ the next run takes them over. Slot N listens on base + 10 N: client 2379, peer 2
 Exit codes: 0 done; 1 not converged within --timeout, or another process uses the directory; 2 the
 manifest cannot be used; 4 the directory belongs to another cluster or is damaged.")]
 pub struct UpArgs {
-    /// The KvCluster manifest (YAML).
+    /// The KvCluster manifest (YAML). Without it, the file kvcluster.yaml in the data directory is
+    /// used. That file is created with three members if it does not exist.
     #[arg(value_name = "MANIFEST")]
-    manifest: PathBuf,
+    manifest: Option<PathBuf>,
     /// Where data, logs and state are kept [default: .quorate/NAME].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -58,9 +63,21 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
     let executable = std::env::current_exe().map_err(|error| {
         Failure::refused(format!("the path of this program is unknown: {error}"))
     })?;
+    let (manifest, data_dir) = match &args.manifest {
+        Some(manifest) => (manifest.clone(), args.data_dir.clone()),
+        None => {
+            let dir = args.data_dir.clone().unwrap_or_else(|| BUILT_IN_DIR.into());
+            let manifest = local::built_in_manifest(&dir).map_err(failure)?;
+            eprintln!(
+                "The manifest is {}. To scale the cluster, change `replicas` in that file.",
+                printable(&manifest.to_string_lossy())
+            );
+            (manifest, Some(dir))
+        }
+    };
     let options = Options {
-        manifest: args.manifest.clone(),
-        data_dir: args.data_dir.clone(),
+        manifest,
+        data_dir,
         base_port: args.base_port,
         executable,
         settings: super::member_settings,

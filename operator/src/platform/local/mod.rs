@@ -21,6 +21,7 @@
 //! DIR/slot-N/volume/      stamp.json and data/, the node's own directory
 //! ```
 
+mod built_in;
 mod cluster;
 mod files;
 mod life;
@@ -38,6 +39,7 @@ use std::path::{Path, PathBuf};
 
 use super::members;
 
+pub use built_in::built_in_manifest;
 pub use cluster::{Local, Options};
 pub(crate) use ports::Ports;
 pub use run::{Ended, Progress, Report, Until, run};
