@@ -96,50 +96,7 @@ fn displace(
 ) -> Decision {
     let (slot, uid) = (wanted.slot, volume.uid.clone());
     let Some(stamp) = &volume.stamp else {
-        if condemned == Some(&uid) {
-            return Decision::Act(Step::DeleteVolume { slot, uid });
-        }
-        let on_it = facts
-            .life(slot)
-            .is_some_and(|life| life.volume.as_ref() == Some(&uid));
-        match facts.node(slot).filter(|_| on_it) {
-            Some(NodeState::Unjoined) => {
-                return Decision::Act(Step::EnsureVolume {
-                    stamp: wanted,
-                    adopt: Some(uid),
-                });
-            }
-            // Ours, and of a former member: it has only lost its stamp.
-            Some(
-                NodeState::Joined {
-                    cluster_uuid,
-                    member,
-                }
-                | NodeState::Removed {
-                    cluster_uuid,
-                    member,
-                },
-            ) if *cluster_uuid == wanted.cluster_uuid && facts.member(*member).is_none() => {
-                return Decision::Act(Step::DeleteVolume { slot, uid });
-            }
-            // Only a node can tell whether it is empty, and none runs here yet.
-            _ => {
-                if let Some(step) = raise_to(facts, slot) {
-                    return Decision::Act(step);
-                }
-                if let Some(life) = facts.life(slot).filter(|life| is_orphaned(life)) {
-                    return Decision::Act(restart(slot, life));
-                }
-            }
-        }
-        return Decision::Wait(note(
-            Reason::StaleVolume,
-            format!(
-                "{} has no mark of its owner, and is not known to be empty. Move it away. Nothing was \
-                 changed.",
-                facts.claim(slot, volume)
-            ),
-        ));
+        return claim_unstamped(facts, wanted, volume, condemned);
     };
     let home = facts
         .volume(stamp.slot)
@@ -168,4 +125,58 @@ fn displace(
         });
     }
     Decision::Act(Step::DeleteVolume { slot, uid })
+}
+
+/// A volume without a stamp is in the newcomer's slot.
+fn claim_unstamped(
+    facts: &Facts,
+    wanted: Stamp,
+    volume: &VolumeView,
+    condemned: Option<&VolumeUid>,
+) -> Decision {
+    let (slot, uid) = (wanted.slot, volume.uid.clone());
+    if condemned == Some(&uid) {
+        return Decision::Act(Step::DeleteVolume { slot, uid });
+    }
+    let on_it = facts
+        .life(slot)
+        .is_some_and(|life| life.volume.as_ref() == Some(&uid));
+    match facts.node(slot).filter(|_| on_it) {
+        Some(NodeState::Unjoined) => {
+            return Decision::Act(Step::EnsureVolume {
+                stamp: wanted,
+                adopt: Some(uid),
+            });
+        }
+        // Ours, and of a former member: it has only lost its stamp.
+        Some(
+            NodeState::Joined {
+                cluster_uuid,
+                member,
+            }
+            | NodeState::Removed {
+                cluster_uuid,
+                member,
+            },
+        ) if *cluster_uuid == wanted.cluster_uuid && facts.member(*member).is_none() => {
+            return Decision::Act(Step::DeleteVolume { slot, uid });
+        }
+        // Only a node can tell whether it is empty, and none runs here yet.
+        _ => {
+            if let Some(step) = raise_to(facts, slot) {
+                return Decision::Act(step);
+            }
+            if let Some(life) = facts.life(slot).filter(|life| is_orphaned(life)) {
+                return Decision::Act(restart(slot, life));
+            }
+        }
+    }
+    Decision::Wait(note(
+        Reason::StaleVolume,
+        format!(
+            "{} has no mark of its owner, and is not known to be empty. Move it away. Nothing was \
+                 changed.",
+            facts.claim(slot, volume)
+        ),
+    ))
 }
