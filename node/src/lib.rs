@@ -28,13 +28,14 @@ use jwt::Jwt;
 use quorate_base::env::real::{
     RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit,
 };
-use quorate_base::env::{Clock, Environment, Listener, Network};
+use quorate_base::env::{Clock, Disk, Environment, Listener, Network};
 use quorate_kv::Caller;
 use quorate_member::auto_compaction::{self, AutoCompactor};
 use quorate_member::metrics::Metrics;
 use quorate_member::tls;
 use quorate_member::transport::{Dialer, PeerPort};
-use quorate_member::{Running, WAL_DIR};
+use quorate_member::{Running, WAL_DIR, format1};
+use quorate_storage::format;
 use quorate_storage::inspect::Report;
 use service::{Client, Service};
 use settings::Settings;
@@ -98,6 +99,8 @@ impl Node {
         let auto_compaction = settings.auto_compaction();
         let (listeners, peer_addrs) = listen_peers(&mut config)?;
         let disk = Arc::new(data_disk(&config)?);
+        let mut rng = SystemRng::open().map_err(RunError::Random)?;
+        migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
         discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
         let peers = PeerPort {
             listeners,
@@ -106,7 +109,7 @@ impl Node {
         let environment = Environment {
             disk: Arc::clone(&disk) as _,
             clock: Arc::clone(&clock),
-            rng: Box::new(SystemRng::open().map_err(RunError::Random)?),
+            rng: Box::new(rng),
         };
         let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
         disk.link_outlier().map_err(RunError::WalDir)?;
@@ -234,7 +237,23 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 /// # Errors
 /// The directory cannot be read, or a member runs in it. Damage is no error.
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
-    quorate_storage::inspect::inspect(&RealDisk::new(data_dir), WAL_DIR)
+    let disk = RealDisk::new(data_dir);
+    match format::detect(&disk) {
+        Some(other) if other != format::CURRENT => Err(format::mismatch(&disk, other)),
+        Some(_) | None => quorate_storage::inspect::inspect(&disk, WAL_DIR),
+    }
+}
+
+/// Brings the data directory to the current format.
+fn migrate(config: &NodeConfig, disk: &Arc<dyn Disk>, rng: &mut SystemRng) -> Result<(), RunError> {
+    // The migration renames the new log into place, which does not work across file systems.
+    if config.wal_dir.is_some() && format::detect(&**disk) == Some(1) {
+        return Err(RunError::WalDir(std::io::Error::other(
+            "the data directory has on-disk format 1. Start the member once without --wal-dir, with \
+             its log in the data directory, to migrate it",
+        )));
+    }
+    Ok(format1::migrate(disk, rng)?)
 }
 
 fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {

@@ -43,6 +43,15 @@ fn revision(main: i64, sub: u32) -> Revision {
     }
 }
 
+/// How the deletion of a range is recorded. It decides the sub-revisions, which the hash covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RangeDeletion {
+    /// One record and one sub-revision for the range.
+    Whole,
+    /// One of each for every key, as on a member that applied the command in on-disk format 1.
+    KeyByKey,
+}
+
 pub(super) struct Change<'a> {
     shared: &'a Shared,
     log: &'a mut RevisionLog,
@@ -50,6 +59,7 @@ pub(super) struct Change<'a> {
     lock: Option<RwLockWriteGuard<'a, State>>,
     start: i64,
     made: Made,
+    range_deletion: RangeDeletion,
     /// The next sub-revision: the number of writes so far.
     sub: u32,
 }
@@ -60,6 +70,7 @@ impl<'a> Change<'a> {
         log: &'a mut RevisionLog,
         digest: &'a mut Digest,
         made: Made,
+        range_deletion: RangeDeletion,
     ) -> Self {
         let start = shared.state.read().revision;
         Self {
@@ -69,6 +80,7 @@ impl<'a> Change<'a> {
             lock: None,
             start,
             made,
+            range_deletion,
             sub: 0,
         }
     }
@@ -137,7 +149,8 @@ impl<'a> Change<'a> {
     pub(super) fn delete(&mut self, delete: &DeleteRange, keeps_before: bool) -> Deleted {
         let interval = &delete.interval;
         let mut before = Vec::new();
-        if keeps_before {
+        let key_by_key = self.range_deletion == RangeDeletion::KeyByKey;
+        if keeps_before || key_by_key {
             self.release();
             Walk::new(interval, View::Own, Direction::Forward).run(self.shared, |key, version| {
                 before.push(Found::new(Bytes::copy_from_slice(key), *version));
@@ -146,7 +159,10 @@ impl<'a> Change<'a> {
         }
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
         let keys = state.index.count(interval);
-        if keys > 0 {
+        if key_by_key {
+            self.delete_keys(before.iter().map(|found| found.key.clone()).collect());
+            before.retain(|_| keeps_before);
+        } else if keys > 0 {
             self.end_all(interval, keys);
         }
         Deleted {

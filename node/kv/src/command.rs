@@ -39,6 +39,16 @@ pub struct RequestId {
     pub counter: u64,
 }
 
+impl RequestId {
+    /// Marks an entry that was converted from on-disk format 1. Members had applied different
+    /// numbers of these entries before the conversion. Each is therefore applied as format 1 did,
+    /// and resets the digest.
+    pub const CONVERTED: Self = Self {
+        member: 0,
+        counter: u64::MAX,
+    };
+}
+
 /// The payload of a Raft log entry: an operation, its origin and its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {

@@ -61,6 +61,7 @@ pub use peer_commands::{Inadmissible, admit};
 pub use quorate_base::caller::{Caller, Identity};
 pub use quorate_storage::archive::Archive;
 pub use reader::Reader;
+pub use rebuild::MEMBERS_ROW;
 pub use store::Store;
 pub use types::*;
 pub use weigh::{Reads, Weight};

@@ -22,7 +22,8 @@ use std::ops::Range;
 
 /// The revision of a store in which nothing was written.
 pub(super) const FIRST_REVISION: i64 = 1;
-pub(super) const MEMBERS_ROW: &[u8] = b"members";
+/// The key of the row that holds the member list.
+pub const MEMBERS_ROW: &[u8] = b"members";
 const NEVER_COMPACTED: i64 = -1;
 
 /// Records sorted at a time: some twenty megabytes for as long as the start takes.

@@ -9,7 +9,7 @@ mod leases;
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
 use super::auth::{AuthOp, Row};
-use super::change::Change;
+use super::change::{Change, RangeDeletion};
 use super::command::{Applied, Command, Compact, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
 use super::digest::Digest;
@@ -44,6 +44,8 @@ pub struct Store {
     /// Whose requests are answered in full; none: everybody's.
     origin: Option<u64>,
     lease_changes: Vec<(LeaseId, Option<Lease>)>,
+    /// How the command that is being applied records the deletion of a range.
+    range_deletion: RangeDeletion,
 }
 
 impl Store {
@@ -67,6 +69,7 @@ impl Store {
             membership_index: opened.mark.membership_index,
             origin: None,
             lease_changes: Vec::new(),
+            range_deletion: RangeDeletion::Whole,
         };
         store.compactor().prune_all();
         Ok((store, opened))
@@ -157,11 +160,16 @@ impl Store {
         self.advance(entry);
         let request = command.request;
         let answer = self.answers(&command);
+        self.range_deletion = match request {
+            RequestId::CONVERTED => RangeDeletion::KeyByKey,
+            _ => RangeDeletion::Whole,
+        };
         let (revision, result) = match self.execute(&command, answer) {
             Ok((revision, response)) => (revision, Ok(response)),
             Err(Stop::Refused(error)) => (self.revision(), Err(error)),
             Err(Stop::Fatal(fatal)) => return Err(fatal),
         };
+        self.reset_digest_if_converted(request);
         Ok((
             request,
             Applied {
@@ -213,6 +221,9 @@ impl Store {
         members.apply_raft(membership, op);
         let response = Response::Members(members.list());
         self.save_members(members);
+        if let Some(command) = &command {
+            self.reset_digest_if_converted(command.request);
+        }
         let applied = Applied {
             kind: OpKind::Member,
             revision: Revision(self.revision()),
@@ -262,6 +273,12 @@ impl Store {
     fn answers(&self, command: &Command) -> bool {
         self.origin
             .is_none_or(|origin| origin == command.request.member)
+    }
+
+    fn reset_digest_if_converted(&mut self, request: RequestId) {
+        if request == RequestId::CONVERTED {
+            self.digest = Digest::default();
+        }
     }
 
     fn advance(&mut self, entry: EntryId) {
@@ -389,7 +406,13 @@ impl Store {
     }
 
     fn change(&mut self, made: Made) -> Change<'_> {
-        Change::begin(&self.shared, &mut self.log, &mut self.digest, made)
+        Change::begin(
+            &self.shared,
+            &mut self.log,
+            &mut self.digest,
+            made,
+            self.range_deletion,
+        )
     }
 
     fn put(&mut self, put: &Put, made: Made, answer: bool) -> Result<(i64, Response), Stop> {

@@ -8,6 +8,7 @@ pub mod auto_compaction;
 pub mod config;
 mod core;
 mod driver;
+pub mod format1;
 mod handle;
 pub mod ids;
 mod lifecycle;

@@ -29,7 +29,7 @@ pub(crate) use hot::hot_over;
 pub use settings::check_settings;
 
 /// The etcd release whose behaviour this server follows; clients gate features on it.
-pub const ETCD_VERSION: &str = "3.7.3";
+pub const ETCD_VERSION: &str = quorate_api::limits::ETCD_VERSION;
 
 /// How the program was called: decides defaults and the first line of `--version`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 //! nothing here decides to form or join a cluster.
 
 use super::error::{Error, IoContext, misplaced};
+use super::format;
 use super::lock::Lock;
 use super::twin::{self, Flaw, Found, Record, Small, Twin};
 use quorate_base::codec::codec;
@@ -15,6 +16,8 @@ use std::io;
 use std::sync::Arc;
 
 const IDENTITY_FILE: &str = "identity";
+/// The names of the two copies of the identity file.
+pub const FILES: [&str; 2] = [IDENTITY_FILE, "identity.copy"];
 const MODE_BITS_FORBIDDEN: u32 = 0o077;
 /// Directory names that tell an etcd data directory.
 const ETCD_DIR: &str = "member";
@@ -168,14 +171,10 @@ impl DataDir {
                 });
             }
             Copies::Newer(version) => {
-                return Err(Error::Foreign {
-                    path: path(),
-                    found: format!(
-                        "has format {version}, and this program reads up to {}",
-                        IdentityRecord::VERSION
-                    ),
-                    remedy: "Start it with a newer version of the program.",
-                });
+                return Err(format::mismatch(
+                    &*disk,
+                    format::of_identity_version(version),
+                ));
             }
         }
         let mut file = match Twin::adopt(Arc::clone(&disk), IDENTITY_FILE, &found) {
@@ -195,6 +194,38 @@ impl DataDir {
         };
         let opened = dir.identity().map_or(Opened::Unjoined, Opened::Member);
         Ok((dir, opened))
+    }
+
+    /// Writes identity files into `dir` for a directory that is converted from another format. It
+    /// keeps its ID and incarnation, and gets a new secret. They are durable on return.
+    pub fn write_converted(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        rng: &mut dyn Rng,
+        (directory_id, incarnation): ([u8; 16], u64),
+        member: Option<Identity>,
+    ) -> Result<(), Error> {
+        let member = member.map(|member| MemberRecord {
+            cluster_uuid: member.cluster_uuid,
+            cluster_id: member.cluster_id,
+            member_id: member.member_id,
+            removed: member.removed,
+            stale: member.stale,
+            epoch: member.epoch,
+            recovering: member.recovering,
+        });
+        let record = IdentityRecord {
+            secret: random_id(rng),
+            incarnation,
+            member,
+        };
+        Twin::new(
+            disk,
+            &format!("{dir}/{IDENTITY_FILE}"),
+            directory_id,
+            record,
+        )
+        .mend()
     }
 
     /// Returns the member's identity, or `None` if the directory is not part of a cluster yet.
@@ -392,15 +423,9 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
             remedy: "Use an empty directory; the data of an etcd is taken over from a snapshot.",
         });
     }
-    let mut random = || {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
-        bytes[8..].copy_from_slice(&rng.next_u64().to_le_bytes());
-        bytes
-    };
-    let directory_id = random();
+    let directory_id = random_id(rng);
     let record = IdentityRecord {
-        secret: random(),
+        secret: random_id(rng),
         incarnation: 0,
         member: None,
     };
@@ -410,6 +435,13 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
 
 pub(crate) fn read(disk: &dyn Disk, mode: OpenMode) -> Result<Found<IdentityRecord>, Error> {
     Found::read(disk, IDENTITY_FILE, None, mode).map_err(misplaced)
+}
+
+fn random_id(rng: &mut dyn Rng) -> [u8; 16] {
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
+    bytes[8..].copy_from_slice(&rng.next_u64().to_le_bytes());
+    bytes
 }
 
 impl Copies {
@@ -602,7 +634,12 @@ mod tests {
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         std::fs::write(&path, bytes).unwrap();
         let refused = open(root.path()).err().unwrap();
-        assert!(refused.to_string().contains("has format 2"), "{refused}");
+        assert!(
+            refused
+                .to_string()
+                .contains("has on-disk format 3, and this version of Quorate uses format 2"),
+            "{refused}"
+        );
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 pub mod archive;
 mod error;
+pub mod format;
 mod identity;
 pub mod inspect;
 mod lock;
@@ -19,7 +20,8 @@ mod twin;
 pub mod wal;
 
 pub use error::Error;
-pub use identity::{DataDir, Identity, Opened};
+pub use identity::{DataDir, FILES as IDENTITY_FILES, Identity, Opened};
+pub use lock::Lock;
 pub use peers::{PeerDecision, PeerRefusal, PeersSeen};
 pub use recovery::Verdict;
 pub use wal::{DamagedRange, Examined, PAYLOAD_BYTES_MAX, Position, Recovered, Wal, WalOptions};

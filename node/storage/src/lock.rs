@@ -6,13 +6,13 @@ use quorate_base::env::{Disk, File, OpenMode, read_full};
 pub(crate) const LOCK_FILE: &str = "lock";
 
 /// Held as long as it lives; the system frees it when the process dies, however it dies.
-pub(crate) struct Lock {
+pub struct Lock {
     _file: Box<dyn File>,
 }
 
 impl Lock {
     /// Takes the lock, or answers who holds it. `holder` is this process's number.
-    pub(crate) fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
+    pub fn take(disk: &dyn Disk, holder: u32) -> Result<Self, Error> {
         let file = taken(disk, OpenMode::OpenOrCreate)?;
         // Only for the message above, so a full disk is no reason to stay away. Always as long, so
         // that nothing is left of a longer number. Not synced: after a crash nobody holds the lock.

@@ -160,6 +160,23 @@ impl PeersSeen {
         Ok(Self { file })
     }
 
+    /// Writes a list into `dir` that has seen no peer yet, for a directory that is converted from
+    /// another format. It is durable on return.
+    pub fn write_converted(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        directory_id: [u8; 16],
+        seeds: &[String],
+    ) -> Result<(), Error> {
+        let file = Twin::new(
+            disk,
+            &format!("{dir}/{PEERS_FILE}"),
+            directory_id,
+            Kept::default(),
+        );
+        Self { file }.begin(seeds)
+    }
+
     fn kept(&self) -> &Kept {
         &self.file.current().content
     }

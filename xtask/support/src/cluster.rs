@@ -3,7 +3,7 @@
 //! Both start with etcd's static flags, so a comparison runs the same command line against each.
 
 use crate::{http, shell, wait};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -191,6 +191,25 @@ impl Cluster {
         }
     }
 
+    /// Stops a member with SIGTERM, and waits until it has exited successfully.
+    pub fn stop(&mut self, slot: usize) -> Result<()> {
+        shell::output("kill", &["-TERM", &self.pid(slot).to_string()])?;
+        wait::until(&format!("m{slot} to stop"), READY_TIMEOUT, || {
+            self.exit_status(slot).is_some()
+        })?;
+        let status = self.exit_status(slot);
+        ensure!(
+            status.is_some_and(|it| it.success()),
+            "m{slot} exited with {status:?}"
+        );
+        Ok(())
+    }
+
+    /// Sets the binary for the members that start from now on.
+    pub fn set_program(&mut self, program: &Path) {
+        self.server.program = program.to_path_buf();
+    }
+
     /// Kills a member, starts it again, and returns the seconds until it is healthy.
     pub fn restart(&mut self, slot: usize) -> Result<f64> {
         self.kill(slot);
@@ -215,7 +234,8 @@ impl Cluster {
         self.wait_healthy()
     }
 
-    fn wait_healthy(&mut self) -> Result<()> {
+    /// Waits until the first three members are healthy.
+    pub fn wait_healthy(&mut self) -> Result<()> {
         for slot in 0..3 {
             let name = format!("{} m{slot}", self.server.name);
             wait::try_until(&format!("{name} to be healthy"), READY_TIMEOUT, || {

@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod conda;
 pub mod etcd;
+pub mod fixtures;
 pub mod go;
 pub mod http;
 pub mod packages;

@@ -1,0 +1,194 @@
+//! Opens the data that released binaries have written, and compares it with what they printed.
+
+use super::harness::{free_ports, spawn_node, wait_for, wait_serving};
+use crate::guard;
+use quorate_storage::format;
+use quorate_support::cluster::{Cluster, Server};
+use quorate_support::fixtures;
+use serde_json::Value;
+use std::process::Output;
+use tempfile::TempDir;
+
+/// These depend on which member responds and on elections.
+const VARYING: [&str; 3] = ["raft_term", "member_id", "leader"];
+
+struct Fixture {
+    dir: TempDir,
+    expected: Value,
+}
+
+impl Fixture {
+    fn unpack(format: u32, entries: &[&str]) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        fixtures::unpack(format, entries, dir.path()).expect("the fixture unpacks");
+        let expected =
+            std::fs::read(dir.path().join("expected.json")).expect("it is in the archive");
+        let expected = serde_json::from_slice(&expected).expect("it is JSON");
+        Self { dir, expected }
+    }
+
+    fn outputs(&self) -> impl Iterator<Item = (&str, &Value)> {
+        let outputs = self.expected["outputs"].as_array().expect("a list");
+        assert!(outputs.len() > 30, "only {} outputs", outputs.len());
+        outputs
+            .iter()
+            .map(|it| (it["command"].as_str().expect("text"), &it["output"]))
+    }
+
+    fn run(&self, port: u16, command: &str) -> Output {
+        let login = self.expected["login"].as_str().expect("text");
+        let login = if command.contains("--user") {
+            ""
+        } else {
+            login
+        };
+        let line =
+            format!("{command}{login} --endpoints=127.0.0.1:{port} --output=json --timeout=60s");
+        let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        guard::run(&args, b"", self.dir.path())
+    }
+
+    fn json(&self, port: u16, command: &str) -> Value {
+        let output = self.run(port, command);
+        assert!(output.status.success(), "{command}: {output:?}");
+        serde_json::from_slice(&output.stdout).expect("it is JSON")
+    }
+}
+
+/// Asserts that `actual` has everything that `expected` has. Later versions may add fields.
+fn assert_contains(actual: &Value, expected: &Value, ignored: &[&str], path: &str) {
+    match (actual, expected) {
+        (Value::Object(_), Value::Object(fields)) => {
+            for (name, field) in fields
+                .iter()
+                .filter(|(name, _)| !ignored.contains(&name.as_str()))
+            {
+                assert_contains(&actual[name], field, ignored, &format!("{path}.{name}"));
+            }
+        }
+        (Value::Array(actual), Value::Array(expected)) if actual.len() == expected.len() => {
+            for (actual, expected) in actual.iter().zip(expected) {
+                assert_contains(actual, expected, ignored, &format!("{path}[]"));
+            }
+        }
+        _ => assert_eq!(actual, expected, "{path}"),
+    }
+}
+
+fn cluster_opens_in_full(format: u32) {
+    let fixture = Fixture::unpack(format, &[]);
+    let server = Server {
+        name: "quorate",
+        program: env!("CARGO_BIN_EXE_quorate").into(),
+        first: &["node"],
+        more: &["--feature-gates=InitialCorruptCheck=true"],
+    };
+    let cluster = Cluster::start(&server, fixture.dir.path(), fixtures::base_port(format));
+    let mut cluster = cluster.expect("the voters start");
+    let all =
+        [0, 1, 2, 3].map(|slot| format!("m{slot}=http://127.0.0.1:{}", cluster.port(slot) + 1));
+    cluster
+        .start_fourth(&all.join(","))
+        .expect("the learner starts");
+    // A learner serves no linearizable read until it is promoted.
+    let promote = || {
+        fixture
+            .run(cluster.port(0), "member promote m3")
+            .status
+            .success()
+    };
+    for (number, (command, output)) in fixture.outputs().enumerate() {
+        assert_contains(
+            &fixture.json(cluster.port(number % 3), command),
+            output,
+            &VARYING,
+            command,
+        );
+    }
+    wait_for("the learner to be promoted", promote);
+    wait_serving(cluster.port(3));
+    let before = fixture.expected["compacted"].as_u64().expect("a revision") - 1;
+    let compacted = fixture.run(cluster.port(0), &format!("get counter --rev={before}"));
+    assert!(
+        String::from_utf8_lossy(&compacted.stderr).contains("compacted"),
+        "{compacted:?}"
+    );
+
+    // Equal hashes extend the comparison above to every revision on every member.
+    let put = fixture.json(cluster.port(2), "put new value");
+    let hash = |slot| {
+        let port = cluster.port(slot);
+        assert_eq!(fixture.json(port, "get new")["kvs"][0]["value"], "value");
+        let hashes = fixture.json(port, &format!("hashkv --rev={}", put["header"]["revision"]));
+        let hash = hashes["members"][0]["hash"].as_u64();
+        hash.unwrap_or_else(|| panic!("no hash in {hashes}"))
+    };
+    assert_eq!([1, 2, 3].map(hash), [hash(0); 3]);
+    for slot in 0..4 {
+        let log = cluster.log(slot);
+        assert!(!log.contains("ERROR"), "m{slot}:\n{log}");
+    }
+}
+
+#[test]
+fn a_cluster_of_format_1_is_migrated_in_full() {
+    cluster_opens_in_full(1);
+}
+
+#[test]
+fn a_cluster_of_format_2_opens_in_full() {
+    cluster_opens_in_full(2);
+}
+
+#[test]
+fn the_current_format_has_a_fixture() {
+    assert!(
+        fixtures::path(format::CURRENT).exists(),
+        "run `cargo xtask fixture`, and open it here"
+    );
+}
+
+#[test]
+fn a_snapshot_file_of_format_2_restores_in_full() {
+    let fixture = Fixture::unpack(2, &["snapshot.db", "expected.json"]);
+    let port = free_ports();
+    let (client, peer) = (
+        format!("http://127.0.0.1:{port}"),
+        format!("http://127.0.0.1:{}", port + 1),
+    );
+    let identity = format!(
+        "--name=new --data-dir={} --initial-advertise-peer-urls={peer} --initial-cluster=new={peer}",
+        fixture.dir.path().join("restored").display()
+    );
+    fixture.json(
+        port,
+        &format!("snapshot restore snapshot.db --bump-revision=0 {identity}"),
+    );
+    let flags = format!(
+        "{identity} --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer}"
+    );
+    let flags: Vec<String> = flags.split(' ').map(str::to_owned).collect();
+    let node = spawn_node(&flags, &fixture.dir.path().join("log"));
+    let _killed = scopeguard::guard(node, |mut node| drop((node.kill(), node.wait())));
+    wait_serving(port);
+    let ignored = [&VARYING[..], &["cluster_id"]].concat();
+    for (command, output) in fixture
+        .outputs()
+        .filter(|(it, _)| !it.starts_with("member"))
+    {
+        assert_contains(&fixture.json(port, command), output, &ignored, command);
+    }
+}
+
+#[test]
+fn wal_inspect_names_the_format_of_an_old_directory() {
+    let fixture = Fixture::unpack(1, &["small", "expected.json"]);
+    let args = ["wal", "inspect", "small"].map(str::to_owned);
+    let output = guard::run(&args, b"", fixture.dir.path());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        stderr.contains("has on-disk format 1") && !stderr.contains("damaged"),
+        "{stderr}"
+    );
+    assert_eq!(output.status.code(), Some(1));
+}

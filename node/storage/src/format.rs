@@ -1,0 +1,49 @@
+//! The version of a data directory's format. The identity file determines it.
+
+use crate::error::Error;
+use crate::identity::{self, Copies};
+use crate::twin;
+use quorate_base::env::{Disk, OpenMode};
+
+/// The format that this version writes.
+pub const CURRENT: u32 = 2;
+
+/// The first bytes of an identity file of format 1.
+const FORMAT_1_MAGIC: &[u8] = b"QRT-IDEN";
+
+/// Returns the format of a data directory without changing it. Returns `None` if the directory is
+/// empty or its identity cannot be read; opening it then reports the cause.
+pub fn detect(disk: &dyn Disk) -> Option<u32> {
+    match Copies::of(&identity::read(disk, OpenMode::ReadOnly).ok()?) {
+        Copies::Good(..) | Copies::Mixed => Some(CURRENT),
+        Copies::Newer(version) => Some(of_identity_version(version)),
+        Copies::None => None,
+        Copies::Bad => {
+            let read = |name| twin::read(disk, name, OpenMode::ReadOnly).ok().flatten();
+            let mut copies = identity::FILES.into_iter().filter_map(read);
+            copies
+                .any(|bytes| bytes.starts_with(FORMAT_1_MAGIC))
+                .then_some(1)
+        }
+    }
+}
+
+/// Format 2 has version 1 of the identity record, and each later format raises both.
+pub(crate) const fn of_identity_version(version: u8) -> u32 {
+    version as u32 + 1
+}
+
+/// Returns the error for a directory in another format than [`CURRENT`].
+pub fn mismatch(disk: &dyn Disk, format: u32) -> Error {
+    Error::Foreign {
+        path: disk.display(""),
+        found: format!(
+            "has on-disk format {format}, and this version of Quorate uses format {CURRENT}"
+        ),
+        remedy: if format > CURRENT {
+            "Use the version that wrote it, or a later one."
+        } else {
+            "Start the member once to migrate it, or use the version that wrote it."
+        },
+    }
+}
