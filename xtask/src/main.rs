@@ -3,21 +3,26 @@
 mod bench;
 mod chart;
 mod checks;
+mod client;
 mod clients;
 mod compat;
 mod console;
 mod deny;
 mod faults;
+mod fixture;
 mod foreign;
 mod krew;
 mod kube;
 mod nightly;
 mod planted;
 mod quickstart;
+mod releases;
 mod scripts;
 mod site;
+mod surface;
 mod test;
 mod tidy;
+mod upgrade;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
@@ -46,6 +51,15 @@ enum Command {
     LintScripts,
     /// Installs the programs of other projects that the checks need, before they are needed.
     Tools,
+    /// Compares everything that programs depend on with `docs/public-surface.txt`.
+    Surface(surface::Options),
+    /// Upgrades a cluster from the latest release and rolls it back, under load.
+    Upgrade,
+    /// Writes the test data of an on-disk format, with the release that uses it or with this tree.
+    Fixture {
+        /// The number of the format.
+        format: u32,
+    },
     /// Formats the sources and regenerates what is generated.
     Fix,
     /// The project's own rules about layout, text and dependencies.
@@ -135,6 +149,9 @@ fn main() -> ExitCode {
         Command::Deny => deny::run(),
         Command::LintScripts => scripts::run(),
         Command::Tools => install_tools(),
+        Command::Surface(options) => surface::run(&options),
+        Command::Upgrade => upgrade::run(),
+        Command::Fixture { format } => fixture::run(format),
         Command::Fix => checks::fix(),
         Command::Tidy => tidy::run(),
         Command::Codegen { check } => checks::codegen(check),

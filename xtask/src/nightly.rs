@@ -1,6 +1,6 @@
 //! The runs that take too long for CI. Run them before a release.
 
-use crate::{bench, checks, compat, console, deny, faults, foreign, kube, planted};
+use crate::{bench, checks, compat, console, deny, faults, foreign, kube, planted, upgrade};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_support::shell;
@@ -32,6 +32,8 @@ pub enum Part {
     Kube,
     /// The console in all four looks, and with ten million keys.
     Console,
+    /// A rolling upgrade from the latest release, and back.
+    Upgrade,
     /// Long tests of real processes.
     Processes,
     /// Benchmarks beside etcd.
@@ -89,6 +91,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
             };
             run(all).and_then(|()| run(console::Command::Large))
         }
+        Part::Upgrade => upgrade::run(),
         Part::Processes => processes(),
         Part::Bench => {
             bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)

@@ -6,7 +6,7 @@
 
 mod coverage;
 pub mod differential;
-mod gateway;
+pub mod gateway;
 mod generated;
 mod mask;
 mod moving;

@@ -1,0 +1,193 @@
+//! `cargo xtask fixture`: writes the archive of an on-disk format with the binary that uses it.
+//!
+//! `quorate_support::fixtures` describes the archive, and `cli/tests/process/fixtures.rs` opens it.
+
+use crate::client::Client;
+use crate::releases::RELEASES;
+use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::{self, Cluster, Server};
+use quorate_support::{fixtures, shell, wait};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+
+/// A removal needs connections between the members that are five seconds old.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Values of 1 MiB. They fill a segment of the revision log and several of the write-ahead log.
+const LARGE_VALUES: usize = 70;
+/// Enough entries for members to release the start of the write-ahead log.
+const SMALL_VALUES: usize = 600;
+
+pub fn run(format: u32) -> Result<()> {
+    let archive = fixtures::path(format);
+    ensure!(
+        !archive.exists(),
+        "{} exists. A fixture does not change once its format is released",
+        shell::shown(&archive)
+    );
+    let release = RELEASES
+        .into_iter()
+        .find(|release| release.format == format);
+    let program = release.map_or_else(|| Ok(cluster::quorate()?.program), |it| it.program())?;
+    let server = Server {
+        name: "quorate",
+        program,
+        first: &["node"],
+        more: &["--snapshot-catchup-entries=10"],
+    };
+    let dir = shell::target().join("fixture");
+    let mut cluster = Cluster::start(&server, &dir, fixtures::base_port(format))?;
+    let client = Client {
+        program: server.program,
+        endpoint: cluster.endpoint(0),
+    };
+
+    write_keys(&client, "early")?;
+    cluster.kill(2);
+    copy(&cluster.data(2), &dir.join("small"))?;
+    cluster.restart(2)?;
+    let compacted = write_and_compact(&client)?;
+    change_members(&mut cluster, &client)?;
+    // This member misses the later writes, and has not written its last ones to the revision log.
+    write_keys(&client, "middle")?;
+    cluster.kill(2);
+    let revision = write_keys(&client, "late")?;
+
+    let revisions = (compacted..=revision).map(|rev| format!("get  --prefix --rev={rev}"));
+    let mut commands = Vec::from_iter(revisions.chain(["member list".to_owned()]));
+    let mut entries = vec!["m0", "m1", "m2", "m3", "small", "expected.json"];
+    if format >= 2 {
+        commands.extend(write_leases_and_users(&client)?);
+        let file = dir.join("snapshot.db");
+        client.json(&format!(
+            "snapshot save {} --user=root:root",
+            file.display()
+        ))?;
+        entries.push("snapshot.db");
+    }
+    let login = if format >= 2 { " --user=root:root" } else { "" };
+    let record = |command: String| -> Result<Value> {
+        let command = format!("{command}{login}");
+        Ok(json!({"output": client.json(&command)?, "command": command}))
+    };
+    let outputs: Vec<Value> = commands.into_iter().map(record).collect::<Result<_>>()?;
+    let expected = json!({"compacted": compacted, "login": login, "outputs": outputs});
+    std::fs::write(dir.join("expected.json"), expected.to_string())?;
+    cluster.kill(1);
+    cluster.stop(3)?;
+    cluster.stop(0)?;
+
+    std::fs::create_dir_all(archive.parent().context("a file has a directory")?)?;
+    let (file, dir) = (archive.to_string_lossy(), dir.to_string_lossy());
+    let options = [
+        "--numeric-owner",
+        "--owner=0",
+        "--group=0",
+        "-I",
+        "gzip -9",
+        "-cf",
+        &file,
+        "-C",
+        &dir,
+    ];
+    shell::run("tar", &[&options[..], &entries].concat())
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    shell::run(
+        "cp",
+        &["-a", &from.to_string_lossy(), &to.to_string_lossy()],
+    )
+}
+
+fn revision(output: &Value) -> Result<u64> {
+    let revision = output["header"]["revision"].as_u64();
+    revision.with_context(|| format!("no revision in {output}"))
+}
+
+/// Uses every kind of write under a prefix, and returns the last revision.
+fn write_keys(client: &Client, prefix: &str) -> Result<u64> {
+    for number in 0..12 {
+        client.json(&format!("put {prefix}/key/{number} value-{number}"))?;
+    }
+    client.json(&format!("put {prefix}/key/0 changed --prev-kv"))?;
+    client.json(&format!("put {prefix}/key/2 --ignore-value"))?;
+    client.json_with_input(&format!("put {prefix}/bytes -"), &[0, 255, 10, 128])?;
+    client.json(&format!("del {prefix}/key/1 --prefix"))?;
+    client.json(&format!("put {prefix}/key/1 again"))?;
+    for value in ["changed", "other"] {
+        let txn = format!(
+            "if value {prefix}/key/0 = {value}\nand version {prefix}/key/0 > 1\n\
+             then put {prefix}/txn yes\ndel {prefix}/key/3\nget {prefix}/ --prefix --limit 2\n\
+             else put {prefix}/else no\n"
+        );
+        client.json_with_input("txn", txn.as_bytes())?;
+    }
+    revision(&client.json(&format!("put {prefix}/last done"))?)
+}
+
+/// Returns the compacted revision.
+fn write_and_compact(client: &Client) -> Result<u64> {
+    for _ in 0..LARGE_VALUES {
+        client.json_with_input("put large -", &[b'x'; 1 << 20])?;
+    }
+    for number in 0..SMALL_VALUES {
+        client.json(&format!("put counter {number}"))?;
+    }
+    let compacted = revision(&client.json("del large")?)?;
+    client.json(&format!("compact {compacted} --physical"))?;
+    Ok(compacted)
+}
+
+/// Adds and removes one learner, then adds one that stays. That one needs a snapshot.
+fn change_members(cluster: &mut Cluster, client: &Client) -> Result<()> {
+    let url = |slot| format!("http://127.0.0.1:{}", cluster.port(slot) + 1);
+    let eventually = |command: &str| wait::until(command, TIMEOUT, || client.json(command).is_ok());
+    eventually("member add --peer-urls=http://127.0.0.1:1")?;
+    let list = client.json("member list")?;
+    let mut members = list["members"].as_array().into_iter().flatten();
+    let unstarted = members.find(|member| member["name"] == "");
+    let id = unstarted.and_then(|member| member["id"].as_str());
+    eventually(&format!(
+        "member remove {}",
+        id.with_context(|| format!("no learner in {list}"))?
+    ))?;
+    eventually(&format!("member add --peer-urls={}", url(3)))?;
+    let all = [0, 1, 2, 3].map(|slot| format!("m{slot}={}", url(slot)));
+    cluster.start_fourth(&all.join(","))?;
+    wait::try_until("the learner to start", TIMEOUT, || {
+        Ok(client.json("member list")?.to_string().contains("\"m3\""))
+    })
+}
+
+/// Enables authentication, and returns the commands that read what was written.
+fn write_leases_and_users(client: &Client) -> Result<[String; 6]> {
+    // This is the longest TTL, so the lease does not expire.
+    let granted = client.json("lease grant 9000000000")?;
+    let lease = granted["id"]
+        .as_str()
+        .with_context(|| format!("no ID in {granted}"))?;
+    client.json(&format!("put leased value --lease={lease}"))?;
+    for user in ["root", "ada"] {
+        client.json_with_input(&format!("user add {user}"), user.as_bytes())?;
+    }
+    for command in [
+        "role add root",
+        "user grant-role root root",
+        "role add reader",
+        "role grant-permission reader read late/ --prefix",
+        "user grant-role ada reader",
+        "auth enable",
+    ] {
+        client.json(command)?;
+    }
+    Ok([
+        "get  --prefix",
+        "lease list",
+        "user list",
+        "user get ada",
+        "role get reader",
+        "auth status",
+    ]
+    .map(str::to_owned))
+}

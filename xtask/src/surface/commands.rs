@@ -1,0 +1,149 @@
+//! The commands, arguments, flags and variables that a binary lists in its help.
+
+use super::Entries;
+use anyhow::Result;
+use quorate_support::shell;
+use std::path::Path;
+
+pub fn entries(program: &Path) -> Result<Entries> {
+    let mut entries = Entries::new();
+    visit(program, &["quorate"], &Entries::new(), &mut entries)?;
+    let plugin = shell::target().join("surface/kubectl-quorate");
+    std::fs::create_dir_all(shell::target().join("surface"))?;
+    let _ = std::fs::remove_file(&plugin);
+    std::os::unix::fs::symlink(program, &plugin)?;
+    if help(&plugin, &[])?.contains("kubectl quorate") {
+        visit(&plugin, &["kubectl-quorate"], &Entries::new(), &mut entries)?;
+    }
+    Ok(entries)
+}
+
+fn help(program: &Path, words: &[&str]) -> Result<String> {
+    shell::output(&program.to_string_lossy(), &[words, &["--help"]].concat())
+}
+
+/// Records a command and those below it. Options of a parent command are recorded only there.
+fn visit(program: &Path, words: &[&str], inherited: &Entries, entries: &mut Entries) -> Result<()> {
+    let name = words.join(" ");
+    entries.insert(format!("command {name}"));
+    // A member's flags are in a table of their own.
+    if words == ["quorate", "node"] {
+        return Ok(());
+    }
+    let text = help(program, &words[1..])?;
+    let (commands, options) = parse(&text);
+    let own = options.difference(inherited);
+    entries.extend(own.map(|option| format!("command {name} {option}")));
+    // An option that stops being global shows as a change.
+    if inherited
+        .iter()
+        .all(|it| options.contains(it) || it.starts_with("-V") || it.starts_with("--version"))
+    {
+        entries.insert(format!("command {name} with the global options"));
+    }
+    let global: Entries = options
+        .iter()
+        .filter(|it| it.starts_with('-'))
+        .cloned()
+        .collect();
+    let inherited = if words.len() == 1 { &global } else { inherited };
+    for command in commands {
+        visit(program, &[words, &[command]].concat(), inherited, entries)?;
+    }
+    Ok(())
+}
+
+/// Returns the subcommands and the options in clap's long help.
+fn parse(help: &str) -> (Vec<&str>, Entries) {
+    let (mut commands, mut options) = (Vec::new(), Entries::new());
+    let (mut section, mut subject, mut positionals) = ("", String::new(), 0);
+    for line in help.lines() {
+        let text = line.trim_start();
+        let first = text.split([' ', ',']).next().unwrap_or_default();
+        match (line.len() - text.len(), section) {
+            _ if text.is_empty() => {}
+            (0, _) => (section, subject) = (line, String::new()),
+            (2, "Commands:") if first != "help" => commands.push(first),
+            (2, "Arguments:") => {
+                positionals += 1;
+                subject = format!("argument-{positionals}");
+                options.insert(subject.clone());
+                options.extend(
+                    first
+                        .starts_with('[')
+                        .then(|| format!("{subject} optional")),
+                );
+            }
+            (2 | 6, _)
+                if section.ends_with(':') && section != "Examples:" && text.starts_with('-') =>
+            {
+                let spec = text.split("  ").next().unwrap_or_default();
+                let kind = if spec.contains('<') {
+                    "value"
+                } else {
+                    "switch"
+                };
+                for flag in spec.split([' ', ',', '[']).filter(|it| it.starts_with('-')) {
+                    subject = flag.trim_end_matches('.').to_owned();
+                    options.insert(format!("{subject} {kind}"));
+                }
+            }
+            _ => {}
+        }
+        if !subject.is_empty() {
+            options.extend(details(text).map(|detail| format!("{subject} {detail}")));
+        }
+    }
+    options.retain(|option| !option.starts_with("-h ") && !option.starts_with("--help"));
+    (commands, options)
+}
+
+/// Returns the variable, aliases and allowed values that a line of help gives for an option.
+fn details(text: &str) -> impl Iterator<Item = String> {
+    let labels = [
+        ("[env: ", "variable"),
+        ("[alias: ", "alias"),
+        ("[aliases: ", "alias"),
+        ("[possible values: ", "accepts"),
+    ];
+    let bracketed = labels.into_iter().flat_map(move |(label, kind)| {
+        let list = text
+            .split_once(label)
+            .and_then(|(_, rest)| rest.split([']', '=']).next());
+        list.into_iter()
+            .flat_map(|it| it.split(", "))
+            .map(move |it| format!("{kind} {it}"))
+    });
+    let listed = text
+        .strip_prefix("- ")
+        .and_then(|rest| rest.split(':').next());
+    bracketed.chain(
+        listed
+            .filter(|it| !it.contains(' '))
+            .map(|it| format!("accepts {it}")),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_yields_commands_arguments_and_flags_with_their_types() {
+        let help = "About\n\nCommands:\n  get  Read\n  help  Help\n\nArguments:\n  [KEY]\n\n\
+                    Options:\n  -o, --output <FORMAT>\n          - json: JSON\n          [env: OUT]\n      \
+                    --prefix\n          Like --from-key\n\nExamples:\n  --not-a-flag\n";
+        let (commands, options) = parse(help);
+        assert_eq!(commands, ["get"]);
+        let expected = [
+            "--output accepts json",
+            "--output value",
+            "--output variable OUT",
+            "--prefix switch",
+            "-o value",
+            "argument-1",
+            "argument-1 optional",
+        ];
+        assert_eq!(Vec::from_iter(options), expected);
+    }
+}
