@@ -28,6 +28,7 @@ use conn::secure::{self, Accepted};
 use conn::socket::ClientSocket;
 use conn::{admin_port, monitor_port};
 pub use context::{Config, Context};
+#[cfg(feature = "sim")]
 pub use grpc::admin::admin_server;
 use quorate_member::tls::{self, Port};
 use socket2::{SockRef, TcpKeepalive};

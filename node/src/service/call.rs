@@ -46,11 +46,11 @@ pub struct Config {
     pub history_authors: bool,
     /// A peer that was silent for longer counts as unhealthy, ms.
     pub contact_ms_max: u64,
-    /// Usually [`RECEIVED_BYTES_MAX`]; small in tests.
+    /// Usually `RECEIVED_BYTES_MAX`; small in tests.
     pub received_bytes_max: usize,
-    /// Usually [`UNSENT_BYTES_MAX`]; small in tests.
+    /// Usually `UNSENT_BYTES_MAX`; small in tests.
     pub unsent_bytes_max: usize,
-    /// Usually [`WATCHING_BYTES_MAX`]; small in tests.
+    /// Usually `WATCHING_BYTES_MAX`; small in tests.
     pub watching_bytes_max: usize,
     /// So many watchers of one key are a crowd; few in tests.
     pub watch_crowd: usize,

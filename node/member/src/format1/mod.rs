@@ -2,12 +2,12 @@
 //!
 //! To drop the support for format 1, delete this module and its one call in `quorate-node`.
 //!
-//! 1. The old files are read, and a complete new directory is written to [`STAGING`]. It is read
+//! 1. The old files are read, and a complete new directory is written to `migration/`. It is read
 //!    back and compared. The old files do not change, so a crash leaves a directory of format 1.
 //! 2. The new identity replaces the old one by a rename. This is the commit point. From here on the
 //!    old version rejects the directory.
 //! 3. The old files are deleted, and the new ones move into place. Every start that finds the new
-//!    identity and [`STAGING`] completes this step.
+//!    identity and `migration/` completes this step.
 
 mod commands;
 mod convert;
