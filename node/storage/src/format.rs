@@ -43,7 +43,8 @@ pub fn mismatch(disk: &dyn Disk, format: u32) -> Error {
         remedy: if format > CURRENT {
             "Use the version that wrote it, or a later one."
         } else {
-            "Start the member once to migrate it, or use the version that wrote it."
+            "To migrate it, stop all members and start them with this version (docs/upgrades.md). \
+             The old version cannot open a migrated directory."
         },
     }
 }
