@@ -65,6 +65,10 @@ pub fn uninstall(kube: &Kube) -> Result<()> {
 
 /// Removes the release, its namespace and the CRD, where they exist.
 pub fn remove(kube: &Kube) -> Result<()> {
+    let delete =
+        |kind, name| kube.kubectl(&["delete", kind, name, "--ignore-not-found", "--timeout=90s"]);
+    // The operator must still be running, because it removes the finalizers of the clusters.
+    delete("crd", manifests::CRD_NAME)?;
     helm(
         kube,
         &[
@@ -75,10 +79,7 @@ pub fn remove(kube: &Kube) -> Result<()> {
             "--timeout=60s",
         ],
     )?;
-    for [kind, name] in [["crd", manifests::CRD_NAME], ["namespace", SYSTEM]] {
-        kube.kubectl(&["delete", kind, name, "--ignore-not-found", "--timeout=90s"])?;
-    }
-    Ok(())
+    delete("namespace", SYSTEM).map(drop)
 }
 
 pub fn test(kube: &Kube) -> Result<()> {
