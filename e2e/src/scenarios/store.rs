@@ -20,13 +20,21 @@ const WRITERS: usize = 8;
 const MAPS_PATH: &str = "/api/v1/namespaces/maps/configmaps";
 const STEP_MAX: Duration = Duration::from_secs(600);
 
-/// What the API server may say about its store: that a member or the leader was away, that it has
-/// itself given up a call or a connection, or that a watch of a quiet resource has fallen behind
-/// its own compaction.
-const EXPECTED: &[&str] = &[
-    "code = Unavailable",
+/// Every way in which a socket reports that a killed member is gone. Which one the API server sees
+/// depends on whether it was connecting, reading or writing at that moment.
+const MEMBER_KILLED: &[&str] = &[
     "connection refused",
     "connection reset by peer",
+    "broken pipe",
+    ": EOF",
+    ": unexpected EOF",
+];
+
+/// Other messages that the API server may log about its store: a member or the leader was
+/// unavailable, the API server itself canceled a call or closed a connection, or a watch of a quiet
+/// resource fell behind compaction.
+const EXPECTED: &[&str] = &[
+    "code = Unavailable",
     "leader changed",
     "no leader",
     "request timed out",
@@ -273,7 +281,7 @@ fn no_errors(kube: &Kube) -> Result<()> {
     };
     let said = Vec::from_iter(log.lines().filter(is_trouble).filter(of_store));
     let mut others = said.clone();
-    for expected in EXPECTED {
+    for expected in MEMBER_KILLED.iter().chain(EXPECTED) {
         let before = others.len();
         others.retain(|line| !line.contains(expected));
         println!(
