@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # The image of Quorate: one static program, both roles (`quorate node`, `quorate operator run`).
-#   docker build --build-arg VERSION=0.1.0 -t quorate/quorate:0.1.0 .
+#   docker build --build-arg VERSION=0.1.1 -t quorate/quorate:0.1.1 .
 # Runs as a number and not as root, on a read-only root, from an empty base: no shell, no libraries.
 # A node needs one volume for its data directory and nothing else to write to.
 # `cargo xtask image` builds the same image without a container runtime; a test compares the two.

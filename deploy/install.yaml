@@ -191,15 +191,25 @@ spec:
                     type: string
                 type: object
               backup:
-                description: Scheduled backups. Not available in this version.
+                description: "Scheduled backups. Not available in this version: a spec that requests a backup is rejected."
                 nullable: true
+                properties:
+                  onDelete:
+                    description: Back up before the cluster is deleted. Not available in this version.
+                    nullable: true
+                    type: boolean
+                  schedule:
+                    description: Cron schedule. Not available in this version.
+                    maxLength: 128
+                    nullable: true
+                    type: string
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: >-
                     not available in this version; leave it out, and save all keys with `quorate
                     list --values --output json`
-                  rule: "false"
+                  rule: "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)"
               bootstrap:
                 description: "How the cluster is created. Exactly one field must be set. Immutable. Default: `new`."
                 nullable: true
@@ -1574,17 +1584,11 @@ spec:
                 type: object
               monitoring:
                 description: |-
-                  Objects for Prometheus. Not available in this version; the operator's chart has them for all
+                  Deprecated and ignored. The operator's chart installs the PodMonitor and the alerts for all
                   clusters.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                x-kubernetes-validations:
-                - message: >-
-                    not available in this version; leave it out, and install PodMonitor and alerts
-                    for all clusters with the chart's metrics.podMonitor and metrics.prometheusRule,
-                    or from deploy/kustomize/monitoring
-                  rule: "false"
               networkPolicy:
                 default:
                   enabled: true
@@ -3004,10 +3008,10 @@ spec:
                     type: string
                 type: object
               version:
-                default: "0.1.0"
+                default: "0.1.1"
                 description: |-
                   Version of the members, `major.minor.patch`. It is also the tag of the image, unless
-                  `image` names another. Default: `0.1.0`.
+                  `image` names another. Default: `0.1.1`.
                 maxLength: 64
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string
@@ -3651,6 +3655,13 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  featureLevel:
+                    description: >-
+                      Feature level of the cluster. A version that does not support it can no longer
+                      run.
+                    format: int32
+                    nullable: true
+                    type: integer
                   target:
                     description: Version that `spec` asks for.
                     maxLength: 64
@@ -3720,7 +3731,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 ---
 # People with the built-in roles of a namespace may do with its KvClusters what the role says.
@@ -3733,7 +3744,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -3752,7 +3763,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -3770,7 +3781,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -3787,7 +3798,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
@@ -3840,7 +3851,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [""]
@@ -3859,7 +3870,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -3879,7 +3890,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -3900,7 +3911,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 rules:
   # A name cannot restrict `create`: the object does not exist yet.
@@ -3922,7 +3933,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -3943,7 +3954,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 spec:
   selector:
@@ -3965,7 +3976,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 spec:
   replicas: 1
@@ -3984,7 +3995,7 @@ spec:
         app.kubernetes.io/instance: quorate
         app.kubernetes.io/part-of: quorate
         app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/component: operator
       annotations:
         kubectl.kubernetes.io/default-container: operator
@@ -4000,7 +4011,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorate/quorate:0.1.0
+          image: quorate/quorate:0.1.1
           imagePullPolicy: IfNotPresent
           args:
             - operator
@@ -4058,7 +4069,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 spec:
   # Advice must not stand in anybody's way.
@@ -4092,7 +4103,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 spec:
   policyName: quorate-operator-warnings

@@ -16,6 +16,7 @@ use crate::history::v1::history_client::HistoryClient;
 use crate::inspect::v1::inspect_client::InspectClient;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::tls::{ClientTls, Material, reason};
+use crate::upgrade::v1::upgrade_client::UpgradeClient;
 use crate::v3electionpb::election_client::ElectionClient;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -317,6 +318,7 @@ stubs! {
     maintenance: MaintenanceClient,
     history: HistoryClient,
     inspect: InspectClient,
+    upgrade: UpgradeClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {

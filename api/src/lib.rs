@@ -60,6 +60,14 @@ pub mod history {
     }
 }
 
+/// The versions of the members, and the feature level.
+pub mod upgrade {
+    /// Version 1 of it, `quorate.upgrade.v1`.
+    pub mod v1 {
+        include!("gen/quorate.upgrade.v1.rs");
+    }
+}
+
 /// What is in a store, who waits for what, and how it is: for the console and the command line.
 pub mod inspect {
     /// Version 1 of it, `quorate.inspect.v1`.

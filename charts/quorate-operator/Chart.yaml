@@ -2,9 +2,9 @@ apiVersion: v2
 name: quorate-operator
 description: The operator that keeps every KvCluster quorate - replicated key-value stores that speak the etcd v3 API.
 type: application
-# The version of this chart. It changes with every change of the chart; appVersion follows Quorate's own.
-version: 0.0.1
-appVersion: "0.1.0"
+# `cargo xtask fix` copies both versions and the image tag below from Cargo.toml.
+version: 0.1.1
+appVersion: "0.1.1"
 kubeVersion: ">=1.33.0-0"
 keywords:
   - etcd
@@ -37,4 +37,4 @@ annotations:
           size: 8Gi
   artifacthub.io/images: |
     - name: quorate
-      image: quorate/quorate:0.1.0
+      image: quorate/quorate:0.1.1

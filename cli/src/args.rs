@@ -95,6 +95,8 @@ pub enum Command {
     Member(commands::member::MemberArgs),
     /// Hand leadership to another voter.
     MoveLeader(commands::move_leader::MoveLeaderArgs),
+    /// Show the feature level and the members' versions, or raise the level.
+    FeatureLevel(commands::feature_level::FeatureLevelArgs),
     /// Show what each member says about itself.
     Status(commands::status::StatusArgs),
     /// Check that each member answers a linearizable read.

@@ -8,7 +8,7 @@ metadata:
 spec:
   # Five tolerate two failures: one planned, one not.
   replicas: 5
-  version: 0.1.0
+  version: 0.1.1
   image:
     repository: quorate/quorate
     pullPolicy: IfNotPresent

@@ -239,7 +239,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
 pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>> {
     let disk = RealDisk::new(data_dir);
     match format::detect(&disk) {
-        Some(other) if other != format::CURRENT => Err(format::mismatch(&disk, other)),
+        Some(other) if !format::SUPPORTED.contains(&other) => Err(format::mismatch(&disk, other)),
         Some(_) | None => quorate_storage::inspect::inspect(&disk, WAL_DIR),
     }
 }

@@ -24,8 +24,8 @@ const INVALID: &str = "invalid auth token";
 const DENIED: &str = "permission denied";
 /// Whatever they are sent with.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
-    Children Search Leases Claims Rights Overview";
-const FOR_ROOT: &str = "SlowRequests \
+    Children Search Leases Claims Rights Overview Versions";
+const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel \
     Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";

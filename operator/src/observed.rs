@@ -262,6 +262,8 @@ pub struct NodeView {
     pub epoch: u64,
     pub log: LogEnd,
     pub version: String,
+    /// The feature level of the cluster, as this node knows it.
+    pub feature_level: u32,
     /// It serves linearizable reads.
     pub ready: bool,
     pub settings: SettingsView,

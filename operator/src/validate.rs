@@ -12,10 +12,9 @@ mod pods;
 use crate::certificates::Asked;
 use crate::crd::{
     ANNOTATION_RECOVER_QUORUM, ANNOTATION_ROTATE_CERTIFICATES, BootstrapSpec, KvCluster,
-    KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS, Plaintext,
-    QUOTA_BYTES_MIN, REPLICAS_MAX, RESERVED_PREFIXES, RepairAction, RetentionPolicy,
-    STORAGE_BYTES_MIN, ServiceSpec, ServiceType, TLS_OFF, TLS_ON, TlsMode, TrafficPolicy,
-    UpdateStrategy,
+    KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP, NO_RESTORE, OWN_FOLDERS, Plaintext, QUOTA_BYTES_MIN,
+    REPLICAS_MAX, RESERVED_PREFIXES, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN, ServiceSpec,
+    ServiceType, TLS_OFF, TLS_ON, TlsMode, TrafficPolicy, UpdateStrategy,
 };
 use crate::desired::{Bootstrap, Desired, Repair, RepairPolicy, VolumePolicy};
 use crate::ids::ClusterUuid;
@@ -501,15 +500,21 @@ fn check_unavailable(spec: &KvClusterSpec, found: &mut Findings) {
         .bootstrap
         .as_ref()
         .and_then(|spec| spec.restore.as_ref());
-    let fields = [
-        ("spec.backup", spec.backup.as_ref(), NO_BACKUP),
-        ("spec.bootstrap.restore", restore, NO_RESTORE),
-        ("spec.monitoring", spec.monitoring.as_ref(), NO_MONITORING),
-    ];
-    for (path, value, instead) in fields {
-        if value.is_some() {
-            found.refuse(path, instead);
+    if restore.is_some() {
+        found.refuse("spec.bootstrap.restore", NO_RESTORE);
+    }
+    match &spec.backup {
+        Some(backup) if backup.schedule.is_some() || backup.on_delete == Some(true) => {
+            found.refuse("spec.backup", NO_BACKUP);
         }
+        Some(_) => found.warn("spec.backup has no effect in this version; remove the field"),
+        None => {}
+    }
+    if spec.monitoring.is_some() {
+        found.warn(
+            "spec.monitoring is deprecated and ignored; remove the field, and set metrics.podMonitor \
+             and metrics.prometheusRule in the operator's chart",
+        );
     }
 }
 

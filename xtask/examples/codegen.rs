@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
-const PROTOS: [&str; 9] = [
+const PROTOS: [&str; 10] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
@@ -22,6 +22,7 @@ const PROTOS: [&str; 9] = [
     "v3electionpb/v3election.proto",
     "quorate/admin/v1/admin.proto",
     "quorate/history/v1/history.proto",
+    "quorate/upgrade/v1/upgrade.proto",
     "quorate/inspect/v1/inspect.proto",
     "otlp/trace.proto",
 ];

@@ -3,9 +3,9 @@
 //! `quorate_support::fixtures` describes the archive, and `cli/tests/process/fixtures.rs` opens it.
 
 use crate::client::Client;
-use crate::releases::RELEASES;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{self, Cluster, Server};
+use quorate_support::releases::RELEASES;
 use quorate_support::{fixtures, shell, wait};
 use serde_json::{Value, json};
 use std::path::Path;

@@ -8,6 +8,7 @@ mod clients;
 mod compat;
 mod console;
 mod deny;
+mod dist;
 mod faults;
 mod fixture;
 mod foreign;
@@ -16,7 +17,6 @@ mod kube;
 mod nightly;
 mod planted;
 mod quickstart;
-mod releases;
 mod scripts;
 mod site;
 mod surface;
@@ -80,6 +80,8 @@ enum Command {
         #[arg(long, value_name = "N")]
         rotation: Option<usize>,
     },
+    /// Builds the archive, the Debian package, the chart archive and their checksums.
+    Dist(dist::Options),
     /// Packs `kubectl quorate` for krew.
     Krew {
         /// Where the archive is going to be published.
@@ -158,6 +160,7 @@ fn main() -> ExitCode {
         Command::KubernetesTypes => checks::kubernetes_types(),
         Command::Console(options) => console::run(&options),
         Command::Clients { rotation } => clients::run(rotation),
+        Command::Dist(options) => dist::run(&options),
         Command::Krew { url } => krew::run(&url),
         Command::Site => site::run(),
         Command::Sim { planted, args } => {

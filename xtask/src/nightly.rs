@@ -1,6 +1,6 @@
 //! The runs that take too long for CI. Run them before a release.
 
-use crate::{bench, checks, compat, console, deny, faults, foreign, kube, planted, upgrade};
+use crate::{bench, checks, compat, console, deny, dist, faults, foreign, kube, planted, upgrade};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_support::shell;
@@ -16,7 +16,9 @@ pub enum Part {
     Nodes,
     /// 50,000 with watchers and leases.
     Watches,
-    /// 50,000 more; with the three parts before it, every mark is reached 100 times.
+    /// 50,000 with feature levels, upgrades and rollbacks.
+    Levels,
+    /// 50,000 more; with the four parts before it, every mark is reached 100 times.
     MoreNodes,
     /// The simulator finds every planted bug.
     Planted,
@@ -32,8 +34,10 @@ pub enum Part {
     Kube,
     /// The console in all four looks, and with ten million keys.
     Console,
-    /// A rolling upgrade from the latest release, and back.
+    /// A rolling upgrade from the latest release and back, with processes and with Helm.
     Upgrade,
+    /// The release packages, and a cluster from each.
+    Dist,
     /// Long tests of real processes.
     Processes,
     /// Benchmarks beside etcd.
@@ -65,6 +69,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
         }
         Part::Nodes => simulate("--nodes --seeds 50000"),
         Part::Watches => simulate("--nodes --start 100001 --seeds 50000"),
+        Part::Levels => simulate("--nodes --start 1000001 --seeds 50000"),
         Part::Differential => compat::differential::run(&compat::differential::Options {
             requests: 200_000,
             seed: 2,
@@ -91,7 +96,8 @@ pub fn run(part: Option<Part>) -> Result<()> {
             };
             run(all).and_then(|()| run(console::Command::Large))
         }
-        Part::Upgrade => upgrade::run(),
+        Part::Upgrade => upgrade::run().and_then(|()| kube::run(&["kube", "test", "release"])),
+        Part::Dist => dist::run(&dist::Options { check: true }),
         Part::Processes => processes(),
         Part::Bench => {
             bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)

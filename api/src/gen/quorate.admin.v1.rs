@@ -55,6 +55,9 @@ pub struct IdentityResponse {
     /// How much room it has.
     #[prost(message, optional, tag = "19")]
     pub room: ::core::option::Option<Room>,
+    /// The feature level of the cluster, as this member knows it. Version 0.1.0 sends 0 for level 1.
+    #[prost(uint32, tag = "20")]
+    pub feature_level: u32,
 }
 /// The room of a node, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,6 +13,7 @@ pub mod diff;
 pub mod edit;
 pub mod endpoint_health;
 pub mod export;
+pub mod feature_level;
 pub mod get;
 pub mod history;
 pub mod lease;

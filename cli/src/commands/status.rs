@@ -3,6 +3,7 @@
 use clap::Args;
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::{StatusRequest, StatusResponse};
+use quorate_api::upgrade::v1::VersionsResponse;
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -12,7 +13,7 @@ use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, hex, size};
 
-use super::member;
+use super::{feature_level, member};
 
 /// Options of `status`.
 #[derive(Args, Debug)]
@@ -39,7 +40,7 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     for endpoint in client.endpoints().as_slice() {
         let own = Endpoints::from_endpoints(vec![endpoint.clone()]).expect("one endpoint is given");
         let client = client.renewed(own);
-        answers.push((endpoint.clone(), of_member(&client, endpoint).await));
+        answers.push((endpoint.clone(), report(&client, endpoint).await));
     }
     print(&Printer::new(common, Format::Table), &answers)?;
     let silent: Vec<String> = answers
@@ -62,6 +63,19 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     )))
 }
 
+/// The response of one member.
+struct Report {
+    status: StatusResponse,
+    /// etcd and Quorate 0.1.0 do not report this.
+    release: Option<VersionsResponse>,
+}
+
+async fn report(client: &Client, endpoint: &Endpoint) -> Result<Report, Status> {
+    let status = of_member(client, endpoint).await?;
+    let release = client.ask(endpoint, feature_level::versions).await.ok();
+    Ok(Report { status, release })
+}
+
 pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusResponse, Status> {
     let call = async |channel| {
         api::maintenance(channel)
@@ -71,10 +85,7 @@ pub async fn of_member(client: &Client, endpoint: &Endpoint) -> Result<StatusRes
     client.ask(endpoint, call).await
 }
 
-fn print(
-    printer: &Printer,
-    answers: &[(Endpoint, Result<StatusResponse, Status>)],
-) -> Result<(), Failure> {
+fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> Result<(), Failure> {
     match printer.format() {
         Format::Json => {
             let list = answers
@@ -93,10 +104,15 @@ fn print(
                 "APPLIED",
                 "REVISION",
                 "SIZE",
+                "QUORATE",
+                "LEVEL",
                 "ERRORS",
             ]);
             for (endpoint, answer) in answers {
-                table.row(cells(endpoint, answer));
+                let mut row = cells(endpoint, answer);
+                let errors = row.len() - 1;
+                row.splice(errors..errors, release_cells(answer));
+                table.row(row);
             }
             printer.table(&table)
         }
@@ -106,9 +122,9 @@ fn print(
     }
 }
 
-fn cells(endpoint: &Endpoint, answer: &Result<StatusResponse, Status>) -> Vec<String> {
+fn cells(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Vec<String> {
     let status = match answer {
-        Ok(status) => status,
+        Ok(report) => &report.status,
         Err(error) => {
             let mut cells = vec![endpoint.to_string()];
             cells.extend((0..8).map(|_| "-".to_owned()));
@@ -131,6 +147,14 @@ fn cells(endpoint: &Endpoint, answer: &Result<StatusResponse, Status>) -> Vec<St
     ]
 }
 
+/// Only the table has these columns, because scripts split the simple format by position.
+fn release_cells(answer: &Result<Report, Status>) -> [String; 2] {
+    match answer.as_ref().ok().and_then(|it| it.release.as_ref()) {
+        Some(release) => [release.version.clone(), release.feature_level.to_string()],
+        None => ["-".to_owned(), "-".to_owned()],
+    }
+}
+
 fn role(status: &StatusResponse, own: u64) -> &'static str {
     if status.is_learner {
         "learner"
@@ -141,12 +165,14 @@ fn role(status: &StatusResponse, own: u64) -> &'static str {
     }
 }
 
-fn document(endpoint: &Endpoint, answer: &Result<StatusResponse, Status>) -> Value {
+fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
     match answer {
-        Ok(status) => json!({
+        Ok(Report { status, release }) => json!({
             "endpoint": endpoint.to_string(),
             "header": header(status.header.as_ref()),
             "version": status.version,
+            "quorate_version": release.as_ref().map(|it| &it.version),
+            "feature_level": release.as_ref().map(|it| it.feature_level),
             "role": role(status, status.header.as_ref().map_or(0, |header| header.member_id)),
             "leader": hex(status.leader),
             "raft_term": status.raft_term,

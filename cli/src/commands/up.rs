@@ -378,7 +378,7 @@ impl Picture {
             text.push_str(&format!("console: http://{endpoint}/console/\n"));
         }
         text.push('\n');
-        for condition in &status.conditions {
+        for condition in status.main_conditions() {
             text.push_str(&condition_line(condition, colours));
         }
         text

@@ -37,7 +37,7 @@ fn findings(status: &KvClusterStatus) -> Vec<(&ConditionStatus, Advice)> {
     let mut findings: Vec<(&ConditionStatus, Advice)> = Vec::new();
     // A cluster that does not exist yet has lost no quorum, and nobody to reach.
     let is_new = status.phase.as_deref() == Some("Bootstrapping");
-    let mut conditions = Vec::from_iter(&status.conditions);
+    let mut conditions = Vec::from_iter(status.main_conditions());
     conditions.retain(|it| !is_new || it.reason != "NoQuorum");
     // Ready has the worst, in the most words.
     conditions.sort_by_key(|it| (it.reason == "Unreachable" && is_new, it.type_ != "Ready"));

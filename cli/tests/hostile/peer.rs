@@ -6,6 +6,7 @@ use quorate_api::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, cluster_client::ClusterClient,
 };
 use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation};
+use quorate_member::peer::Capabilities;
 use quorate_member::peer::HelloRefusal;
 use quorate_member::transport::{FrameReader, Hello, HelloReply, Purpose, put_frame};
 use std::collections::BTreeMap;
@@ -126,6 +127,7 @@ impl FakePeer {
             seen: None,
             purpose,
             peer_urls: vec![self.url.clone()],
+            capabilities: Capabilities::latest(),
         }
     }
 }
@@ -174,6 +176,7 @@ fn serve(
         member: id,
         epoch: hello.epoch,
         life: (refusal.is_none() && !asked).then(|| life.told_to(hello.from)),
+        capabilities: Capabilities::latest(),
     };
     let mut bytes = Vec::new();
     reply.put(&mut bytes);

@@ -141,6 +141,11 @@ fn a_cluster_of_format_2_opens_in_full() {
 }
 
 #[test]
+fn a_cluster_of_format_3_opens_in_full() {
+    cluster_opens_in_full(3);
+}
+
+#[test]
 fn the_current_format_has_a_fixture() {
     assert!(
         fixtures::path(format::CURRENT).exists(),
@@ -149,8 +154,12 @@ fn the_current_format_has_a_fixture() {
 }
 
 #[test]
-fn a_snapshot_file_of_format_2_restores_in_full() {
-    let fixture = Fixture::unpack(2, &["snapshot.db", "expected.json"]);
+fn snapshot_files_of_every_format_restore_in_full() {
+    format::SUPPORTED.for_each(snapshot_restores_in_full);
+}
+
+fn snapshot_restores_in_full(format: u32) {
+    let fixture = Fixture::unpack(format, &["snapshot.db", "expected.json"]);
     let port = free_ports();
     let (client, peer) = (
         format!("http://127.0.0.1:{port}"),

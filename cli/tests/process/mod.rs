@@ -4,6 +4,7 @@
 mod browsing;
 mod coordination;
 mod directories;
+mod feature_level;
 mod fixtures;
 mod flags;
 pub mod harness;

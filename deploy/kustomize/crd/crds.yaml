@@ -189,15 +189,25 @@ spec:
                     type: string
                 type: object
               backup:
-                description: Scheduled backups. Not available in this version.
+                description: "Scheduled backups. Not available in this version: a spec that requests a backup is rejected."
                 nullable: true
+                properties:
+                  onDelete:
+                    description: Back up before the cluster is deleted. Not available in this version.
+                    nullable: true
+                    type: boolean
+                  schedule:
+                    description: Cron schedule. Not available in this version.
+                    maxLength: 128
+                    nullable: true
+                    type: string
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: >-
                     not available in this version; leave it out, and save all keys with `quorate
                     list --values --output json`
-                  rule: "false"
+                  rule: "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)"
               bootstrap:
                 description: "How the cluster is created. Exactly one field must be set. Immutable. Default: `new`."
                 nullable: true
@@ -1572,17 +1582,11 @@ spec:
                 type: object
               monitoring:
                 description: |-
-                  Objects for Prometheus. Not available in this version; the operator's chart has them for all
+                  Deprecated and ignored. The operator's chart installs the PodMonitor and the alerts for all
                   clusters.
                 nullable: true
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                x-kubernetes-validations:
-                - message: >-
-                    not available in this version; leave it out, and install PodMonitor and alerts
-                    for all clusters with the chart's metrics.podMonitor and metrics.prometheusRule,
-                    or from deploy/kustomize/monitoring
-                  rule: "false"
               networkPolicy:
                 default:
                   enabled: true
@@ -3002,10 +3006,10 @@ spec:
                     type: string
                 type: object
               version:
-                default: "0.1.0"
+                default: "0.1.1"
                 description: |-
                   Version of the members, `major.minor.patch`. It is also the tag of the image, unless
-                  `image` names another. Default: `0.1.0`.
+                  `image` names another. Default: `0.1.1`.
                 maxLength: 64
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string
@@ -3649,6 +3653,13 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  featureLevel:
+                    description: >-
+                      Feature level of the cluster. A version that does not support it can no longer
+                      run.
+                    format: int32
+                    nullable: true
+                    type: integer
                   target:
                     description: Version that `spec` asks for.
                     maxLength: 64

@@ -3,7 +3,7 @@
 use super::archive::File;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Returns a stripped copy of the binary that `QUORATE_BIN` names, and its libraries. Without that
 /// variable, it uses the debug build.
@@ -14,10 +14,15 @@ pub fn program_of_the_tests() -> Result<(PathBuf, Vec<File>)> {
         shell::run("cargo", &["build", "--locked"])?;
         shell::target().join("debug/quorate")
     };
+    with_libraries(&built, "quorate")
+}
+
+/// Returns a stripped copy of a binary, which is stored under `name`, and its libraries.
+pub fn with_libraries(built: &Path, name: &str) -> Result<(PathBuf, Vec<File>)> {
     let built = built.to_string_lossy();
     let folder = shell::target().join("image");
     std::fs::create_dir_all(&folder)?;
-    let small = folder.join("quorate");
+    let small = folder.join(name);
     shell::run(
         "strip",
         &["--output-file", &small.to_string_lossy(), &built],

@@ -18,6 +18,7 @@ pub use libraries::program_of_the_tests;
 use anyhow::{Context, Result, bail};
 use archive::{File, Image};
 use clap::{Args, ValueEnum};
+use quorate_support::releases::Release;
 use quorate_support::shell;
 use std::path::PathBuf;
 
@@ -122,6 +123,17 @@ pub fn build(options: &Options) -> Result<PathBuf> {
     archive::write(&image, &output)?;
     let size = std::fs::metadata(&output)?.len() as f64 / 1e6;
     println!("image {name}: {} ({size:.1} MB)", output.display());
+    Ok(output)
+}
+
+/// Builds an image with the binary of a released commit, and returns the path of the archive.
+pub fn of_release(release: Release) -> Result<PathBuf> {
+    let (program, libraries) = libraries::with_libraries(&release.program()?, release.commit)?;
+    let name = format!("docker.io/{REPOSITORY}:{}", release.version);
+    let mut image = image(&name, release.version, std::fs::read(&program)?);
+    image.files.extend(libraries);
+    let output = program.with_extension("tar");
+    archive::write(&image, &output)?;
     Ok(output)
 }
 

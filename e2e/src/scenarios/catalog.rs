@@ -2,7 +2,7 @@
 
 use super::{
     cel, chaos, cleanup, diagnostics, fleet, full, install, leave, life, manifests, manual,
-    mishaps, objects, plugin, production, recover, store, switch, tls, upgrade, users,
+    mishaps, objects, plugin, production, recover, release, store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -199,6 +199,12 @@ pub const LONG: &[Scenario] = &[
         run: full::volumes,
     },
     Scenario {
+        name: "release",
+        shows: "a cluster of the latest release is upgraded with Helm and rolled back under writes",
+        needs: Needs::Operator,
+        run: release::upgrade,
+    },
+    Scenario {
         name: "store",
         shows: "a Kubernetes on Quorate runs 200 pods and lists 20,000 objects while members fail",
         needs: Needs::Node,
@@ -236,6 +242,10 @@ const LONG_GROUPS: [&[&str]; 5] = [
     &["store"],
 ];
 
+/// Only the nightly command runs these, because they also build a released commit.
+#[cfg(test)]
+const NIGHTLY: &[&str] = &["release"];
+
 /// Returns all scenarios in the order in which they run.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     SCENARIOS.iter().chain(LONG)
@@ -257,11 +267,17 @@ mod tests {
     #[test]
     fn the_rotation_runs_every_scenario_and_names_no_other() {
         let existing: BTreeSet<&str> = all().map(|scenario| scenario.name).collect();
-        let scheduled = [ALWAYS, &SHORT_GROUPS.concat(), &LONG_GROUPS.concat()].concat();
+        let scheduled = [
+            ALWAYS,
+            NIGHTLY,
+            &SHORT_GROUPS.concat(),
+            &LONG_GROUPS.concat(),
+        ]
+        .concat();
         assert_eq!(BTreeSet::from_iter(scheduled), existing);
         for scenario in all() {
             let runs = (0..20).any(|rotation| is_in_rotation(scenario, rotation));
-            assert!(runs, "{}", scenario.name);
+            assert_eq!(runs, !NIGHTLY.contains(&scenario.name), "{}", scenario.name);
         }
         assert!(PORTABLE.iter().all(|name| existing.contains(name)));
     }

@@ -228,15 +228,9 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"auth":{"enabled":true}}}"#,
     ),
     new(
-        "spec.monitoring",
-        UNAVAILABLE,
-        r#"{"spec":{"monitoring":null}}"#,
-        r#"{"spec":{"monitoring":{"podMonitor":{"enabled":true}}}}"#,
-    ),
-    new(
         "spec.backup",
         UNAVAILABLE,
-        r#"{"spec":{"backup":null}}"#,
+        r#"{"spec":{"backup":{"onDelete":false,"retention":{"keep":7}}}}"#,
         r#"{"spec":{"backup":{"onDelete":true}}}"#,
     ),
     new(

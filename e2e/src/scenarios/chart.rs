@@ -2,6 +2,7 @@
 
 use super::{Kube, manifests};
 use anyhow::{Context, Result, bail};
+use quorate_support::releases::Release;
 use quorate_support::shell;
 use quorate_support::wait;
 use std::time::Duration;
@@ -39,6 +40,20 @@ pub fn ensure_installed(kube: &Kube) -> Result<()> {
 /// `helm install`, and waits until the operator is Ready.
 pub fn install(kube: &Kube) -> Result<()> {
     with_chart(kube, "install", &[], &[])
+}
+
+/// Installs the chart of a released commit.
+pub fn install_release(kube: &Kube, release: Release) -> Result<()> {
+    create_namespace(kube, SYSTEM)?;
+    let chart = release.source()?.join("charts/quorate-operator");
+    let args = [
+        "install",
+        RELEASE,
+        &chart.to_string_lossy(),
+        "--wait",
+        "--timeout=90s",
+    ];
+    helm(kube, &args).map(drop)
 }
 
 /// Installs the operator with kubectl, and lets `helm install` take it over, by the commands of

@@ -23,6 +23,7 @@ mod objects;
 mod plugin;
 mod production;
 mod recover;
+mod release;
 mod store;
 mod switch;
 mod tls;

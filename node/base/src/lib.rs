@@ -6,5 +6,6 @@
 pub mod caller;
 pub mod codec;
 pub mod env;
+pub mod feature_level;
 pub mod file_stamp;
 pub mod incarnation;

@@ -53,6 +53,7 @@ impl<'a> Access<'a> {
             | Op::Compact(_)
             | Op::Auth(_)
             | Op::Alarm { .. }
+            | Op::RaiseFeatureLevel(_)
             | Op::ClusterVersion(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,

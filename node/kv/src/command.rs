@@ -15,6 +15,7 @@ use super::types::{
 use bytes::Bytes;
 use quorate_base::caller::Caller;
 use quorate_base::codec::{Codec, DEPTH_MAX, DecodeError, Reader, codec};
+use quorate_base::feature_level::FeatureLevel;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -86,8 +87,10 @@ pub enum Op {
     Compact(Compact),
     /// Changes the member list or a member's attributes.
     Member(MemberOp),
-    /// Announce the version that every member runs at least, as `major.minor`.
+    /// Stores a version string. No released version proposes it.
     ClusterVersion(String),
+    /// Raises the feature level. The leader proposes it when every member supports the level.
+    RaiseFeatureLevel(FeatureLevel),
     /// Grants, renews, revokes or checkpoints leases.
     Lease(LeaseOp),
     /// Changes users or roles, or enables or disables auth.
@@ -182,6 +185,7 @@ impl Op {
             Self::Lease(LeaseOp::Revoke(_)) => OpKind::LeaseRevoke,
             Self::Noop
             | Self::ClusterVersion(_)
+            | Self::RaiseFeatureLevel(_)
             | Self::Lease(_)
             | Self::Auth(_)
             | Self::Alarm { .. }
@@ -326,6 +330,7 @@ codec! {
         8 = Auth(op),
         9 = Login(login),
         10 = Alarm { alarm, raised },
+        11 = RaiseFeatureLevel(level),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

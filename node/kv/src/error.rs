@@ -5,6 +5,7 @@
 use super::auth::AuthError;
 use super::types::Revision;
 use quorate_base::codec::DecodeError;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log;
 
 /// A refusal. It depends on nothing but the command and the state before it, so every member
@@ -123,6 +124,16 @@ pub enum Fatal {
         index: u64,
         /// The error that the decoder reported.
         reason: DecodeError,
+    },
+    /// The cluster uses a feature level that this member does not support.
+    #[error(
+        "the cluster is at feature level {level}, and this member supports levels up to {max}. Use a version that supports it, and do not set --max-feature-level below it"
+    )]
+    UnsupportedLevel {
+        /// The level of the cluster.
+        level: FeatureLevel,
+        /// The highest level that this member supports.
+        max: FeatureLevel,
     },
     /// The membership record in the revision log cannot be decoded.
     #[error("the membership data cannot be read ({0}): install the version that wrote it")]

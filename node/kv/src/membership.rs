@@ -6,6 +6,7 @@
 use super::command::MemberOp;
 use super::error::Error;
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{MemberId, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,16 +57,20 @@ pub struct Members {
     pub removed: BTreeSet<u64>,
     /// `major.minor` that every member runs at least; empty until announced.
     pub cluster_version: String,
+    /// The feature level of the cluster.
+    pub feature_level: FeatureLevel,
 }
 
+/// The format at the first feature level.
 const FORMAT: u8 = 2;
+/// The format at every later level. It appends the level, so older versions reject such a state.
+const FORMAT_WITH_LEVEL: u8 = 3;
 /// Members and URLs that it may hold, and IDs that were removed.
 const ITEMS_MAX: usize = 1 << 20;
 
 codec! {
     struct Member { id, learner, becomes_voter, name, peer_urls, client_urls }
     struct ClusterInfo { uuid, id }
-    struct Members { cluster, cluster_version, members, removed }
 }
 
 impl Members {
@@ -221,15 +226,36 @@ impl Members {
 
     /// Serializes the membership data, starting with a format version byte.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![FORMAT];
-        self.write(&mut out);
+        let has_level = self.feature_level > FeatureLevel::FIRST;
+        let mut out = vec![if has_level { FORMAT_WITH_LEVEL } else { FORMAT }];
+        self.cluster.write(&mut out);
+        self.cluster_version.write(&mut out);
+        self.members.write(&mut out);
+        self.removed.write(&mut out);
+        if has_level {
+            self.feature_level.write(&mut out);
+        }
         out
     }
 
     /// Parses the output of [`Members::encode`]. Fails on malformed input or an unknown format.
     pub fn decode(input: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Reader::new(input, ITEMS_MAX);
-        from.format("membership format", FORMAT)?;
-        from.read_all()
+        let has_level = input.first() == Some(&FORMAT_WITH_LEVEL);
+        let format = if has_level { FORMAT_WITH_LEVEL } else { FORMAT };
+        from.format("membership format", format)?;
+        let (cluster, cluster_version, members) = (from.read()?, from.read()?, from.read()?);
+        let (removed, feature_level) = if has_level {
+            from.read_all()?
+        } else {
+            (from.read_all()?, FeatureLevel::FIRST)
+        };
+        Ok(Self {
+            cluster,
+            members,
+            removed,
+            cluster_version,
+            feature_level,
+        })
     }
 }

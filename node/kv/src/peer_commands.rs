@@ -29,6 +29,9 @@ pub enum Inadmissible {
     /// The command is a lease checkpoint, which only the leader may propose.
     #[error("it says what remains of leases, which only the leader knows")]
     Checkpoint,
+    /// Only the leader may raise the feature level, because it must check every member first.
+    #[error("it raises the feature level, which only the leader may propose")]
+    FeatureLevel,
     /// A member publishes its own name and addresses only.
     #[error("it publishes the name of member {0:x}")]
     Impostor(u64),
@@ -44,6 +47,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     let op = Command::decode_shared(command)?.op;
     match &op {
         Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
+        Op::RaiseFeatureLevel(_) => Err(Inadmissible::FeatureLevel),
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)

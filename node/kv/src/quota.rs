@@ -29,6 +29,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::DeleteRange(_)
         | Op::Compact(_)
         | Op::Member(_)
+        | Op::RaiseFeatureLevel(_)
         | Op::ClusterVersion(_) => 0,
     }
 }

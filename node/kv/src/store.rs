@@ -28,6 +28,7 @@ use super::walk::View;
 use quorate_base::caller::{Caller, Identity};
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, LogIndex, Membership, SnapshotMeta};
 use quorate_storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
@@ -46,6 +47,7 @@ pub struct Store {
     lease_changes: Vec<(LeaseId, Option<Lease>)>,
     /// How the command that is being applied records the deletion of a range.
     range_deletion: RangeDeletion,
+    max_level: FeatureLevel,
 }
 
 impl Store {
@@ -70,7 +72,9 @@ impl Store {
             origin: None,
             lease_changes: Vec::new(),
             range_deletion: RangeDeletion::Whole,
+            max_level: FeatureLevel::LATEST,
         };
+        store.check_supported(store.feature_level())?;
         store.compactor().prune_all();
         Ok((store, opened))
     }
@@ -90,6 +94,25 @@ impl Store {
     /// same, but keys and values are not collected for an answer that nobody waits for.
     pub fn answer_only(&mut self, member: u64) {
         self.origin = Some(member);
+    }
+
+    /// Makes the store fail, now or when it applies the entry, at a feature level above `max`.
+    pub fn support_up_to(&mut self, max: FeatureLevel) -> Result<(), Fatal> {
+        self.max_level = self.max_level.min(max);
+        self.check_supported(self.feature_level())
+    }
+
+    /// Returns the feature level at which the next entry is applied.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.shared.members.load().feature_level
+    }
+
+    fn check_supported(&self, level: FeatureLevel) -> Result<(), Fatal> {
+        let max = self.max_level;
+        if level > max {
+            return Err(Fatal::UnsupportedLevel { level, max });
+        }
+        Ok(())
     }
 
     /// Ends this state, whose place another one takes: nothing is written any more, and what it is
@@ -241,7 +264,10 @@ impl Store {
         context: &Arc<[u8]>,
         bump: u64,
     ) -> Result<(), Fatal> {
-        self.shared.members.store(Arc::default());
+        self.shared.members.store(Arc::new(Members {
+            feature_level: self.feature_level(),
+            ..Members::default()
+        }));
         self.apply_membership(first.last, &first.membership, context)?;
         for alarm in self.reader().alarms() {
             self.set_alarm(alarm, false);
@@ -365,6 +391,13 @@ impl Store {
                 let list = members.list();
                 self.save_members(members);
                 Ok((self.revision(), Response::Members(list)))
+            }
+            Op::RaiseFeatureLevel(level) => {
+                self.check_supported(*level)?;
+                let mut members = self.members();
+                members.feature_level = members.feature_level.max(*level);
+                self.save_members(members);
+                Ok((self.revision(), Response::Done))
             }
             Op::ClusterVersion(version) => {
                 let mut members = self.members();
@@ -501,7 +534,7 @@ impl Store {
     }
 
     fn change_auth(&mut self, op: &AuthOp) -> Result<(), Error> {
-        let (auth, rows) = self.shared.auth.load().changed(op)?;
+        let (auth, rows) = self.shared.auth.load().changed(op, self.feature_level())?;
         for row in rows.iter().chain([&Row::Status]) {
             match row {
                 Row::Status => self.save_row(MetaKind::Auth, row, Some(&auth.status)),

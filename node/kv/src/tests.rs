@@ -70,6 +70,7 @@ proptest! {
             members: ids.into_iter().map(|id| (id, member(id))).collect(),
             removed,
             cluster_version: text.clone(),
+            feature_level: quorate_base::feature_level::FeatureLevel(1 + u32::from(learner)),
         };
         let bytes = members.encode();
         prop_assert!(Members::decode(&bytes[..cut.index(bytes.len())]).is_err());

@@ -284,6 +284,10 @@ pub struct NodeConfig {
     pub max_learners: usize,
     /// Whether membership changes that could cost the quorum are refused.
     pub strict_reconfig_check: bool,
+    /// The highest feature level that this member accepts. `None` is the latest that it supports.
+    pub max_feature_level: Option<u32>,
+    /// How long all members must have supported a higher feature level before it rises, in ms.
+    pub rollback_window_ms: u64,
 }
 
 impl NodeConfig {
@@ -336,6 +340,8 @@ impl NodeConfig {
             history_authors: true,
             max_learners: 1,
             strict_reconfig_check: true,
+            max_feature_level: None,
+            rollback_window_ms: 24 * 3_600_000,
         }
     }
 }

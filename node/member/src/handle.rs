@@ -179,6 +179,13 @@ impl Handle {
             .await
     }
 
+    /// Raises the feature level to the highest that all members support, without waiting for the
+    /// rollback window. Returns when this member has applied the new level.
+    pub async fn raise_feature_level(&self) -> Result<(), AdminError> {
+        self.admin(|reply| AdminCall::RaiseFeatureLevel { reply })
+            .await
+    }
+
     /// Whether a member may stop without costing the quorum.
     pub async fn can_stop(&self, id: u64) -> Result<CanStop, AdminError> {
         self.admin(|reply| AdminCall::CanStop { id, reply }).await

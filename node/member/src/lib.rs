@@ -29,7 +29,9 @@ pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};
 pub use lifecycle::restore::adopt_history;
 pub use lifecycle::running::Running;
+pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use types::{
     AdminError, Bootstrap, Join, MemberStatus, MembershipView, Phase, Recover, RequestError, Role,
+    Versions,
 };

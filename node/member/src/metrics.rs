@@ -102,6 +102,8 @@ families! {
             "Newest outcome of a health check.";
         pub healthchecks: counter_vec "etcd_server_healthchecks_total" ["type", "name", "status"]
             "Outcomes of health checks.";
+        pub feature_level: gauge "quorate_feature_level"
+            "Feature level of the cluster, as this member knows it.";
         pub has_leader: gauge "etcd_server_has_leader"
             "1 while a leader is known.";
         pub is_leader: gauge "etcd_server_is_leader"

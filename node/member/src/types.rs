@@ -2,7 +2,10 @@
 //!
 //! Must not know: how a request travels, which thread answers it, HTTP or gRPC.
 
+use crate::peer::Capabilities;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Member;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,6 +178,9 @@ pub enum AdminError {
         /// The UUID of that member's cluster, formatted for display.
         cluster: String,
     },
+    /// A member prevents a higher feature level. The text names the member and the remedy.
+    #[error("{0}")]
+    FeatureLevel(String),
     /// The call cannot be carried out as asked; the text names the input and the remedy.
     #[error("{0}")]
     Invalid(String),
@@ -306,6 +312,19 @@ pub struct MemberStatus {
     pub members: Arc<[Member]>,
     /// The state of each other member. On the leader, this includes the leader itself.
     pub peers: Vec<PeerView>,
+    /// The feature level, and the versions of the members.
+    pub versions: Versions,
+}
+
+/// The feature level of the cluster and the versions of its members, as one member knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// The current feature level.
+    pub feature_level: FeatureLevel,
+    /// The seconds left in the rollback window, or `None` if the level cannot rise.
+    pub rises_in_s: Option<u64>,
+    /// The last known capabilities of this member, and of each member that it has connected to.
+    pub members: Arc<BTreeMap<u64, Capabilities>>,
 }
 
 /// A membership with what the leader knows about each member.

@@ -8,6 +8,7 @@ use crate::config::{
     Comparing, Discovery, InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start,
 };
 use quorate_api::host::is_host;
+use quorate_base::feature_level::FeatureLevel;
 use std::path::PathBuf;
 
 /// Longest election timeout, ms (as in etcd).
@@ -295,7 +296,24 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     let epoch = raw.number("epoch")?;
     config.epoch = u64::try_from(epoch)
         .map_err(|_| UsageError::invalid(format!("--epoch={epoch} must not be negative")))?;
-    with_switches(raw, config)
+    with_switches(raw, with_feature_level(raw, config)?)
+}
+
+fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
+    config.rollback_window_ms = duration_ms("rollback-window", raw.text("rollback-window"))?;
+    if !raw.text("max-feature-level").is_empty() {
+        let (level, latest) = (raw.number("max-feature-level")?, FeatureLevel::LATEST.0);
+        let supported = u32::try_from(level)
+            .ok()
+            .filter(|it| (1..=latest).contains(it));
+        config.max_feature_level = Some(supported.ok_or_else(|| {
+            UsageError::invalid(format!(
+                "--max-feature-level={level} is not between 1 and {latest}, the levels that this \
+                 version supports"
+            ))
+        })?);
+    }
+    Ok(config)
 }
 
 fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {

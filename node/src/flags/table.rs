@@ -153,6 +153,10 @@ const FLAGS: &[Flag] = &[
     flag("compact-hash-check-time", "1m0s", Text, Served, "see --compact-hash-check-enabled"),
     flag("strict-reconfig-check", "true", Bool, Served, "refuse changes that endanger the quorum"),
     flag("max-learners", "1", Number, Served, "most learners at any time"),
+    flag("rollback-window", "24h0m0s", Text, Served,
+        "how long after all members are upgraded the feature level rises, which ends rollbacks"),
+    flag("max-feature-level", "", Number, Served,
+        "keep the cluster at or below this feature level, so that it can be rolled back"),
     flag("history-authors", "true", Bool, Served,
         "note in the history who writes through this member: name in the certificate, address"),
     // Timing and limits.

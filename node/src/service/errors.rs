@@ -236,6 +236,14 @@ impl From<AuthError> for Status {
             AuthError::PermissionNotGranted => PERMISSION_NOT_GRANTED,
             AuthError::Denied => PERMISSION_DENIED,
             AuthError::InvalidToken => INVALID_TOKEN,
+            AuthError::TooLarge => Self::new(
+                Code::InvalidArgument,
+                format!(
+                    "quorate: a user or role may take at most {} MiB: use prefixes instead of \
+                     single keys, or split the role",
+                    kv::auth::ROW_BYTES_MAX >> 20
+                ),
+            ),
         }
     }
 }
@@ -285,7 +293,9 @@ impl From<AdminError> for Status {
             AdminError::ChangePending => {
                 Self::new(Code::Unavailable, format!("quorate: {error}, try again"))
             }
-            AdminError::ConfigChanged { .. } | AdminError::AlreadyJoined { .. } => {
+            AdminError::ConfigChanged { .. }
+            | AdminError::AlreadyJoined { .. }
+            | AdminError::FeatureLevel(_) => {
                 Self::new(Code::FailedPrecondition, format!("quorate: {error}"))
             }
             AdminError::Invalid(text) => {

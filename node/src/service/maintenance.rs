@@ -6,6 +6,7 @@ use super::kv::propose;
 use super::permissions::Request;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::{Alarm, HashKv, Op, Response, Revision};
 use quorate_member::{MemberStatus, Phase};
 use std::sync::Arc;
@@ -147,6 +148,15 @@ impl Call<'_> {
             Ok([_, _] | [_, _, _]) => errors::DOWNGRADE_TARGET,
             _ => errors::DOWNGRADE_FORMAT,
         })
+    }
+
+    /// Ends the rollback window. Returns the feature level before and after the call.
+    pub async fn raise_feature_level(self) -> Result<(FeatureLevel, FeatureLevel), Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        let reader = self.client.fresh_reader(Request::Maintenance).await?;
+        let (previous, service) = (reader.members().feature_level, &self.client.service);
+        service.handle.raise_feature_level().await?;
+        Ok((previous, service.reader()?.members().feature_level))
     }
 
     /// Answers at once: space is reclaimed in the background, all the time.

@@ -55,6 +55,9 @@ fn volume(service: &Service) {
 
 fn picture(service: &Service, standing: &Standing) {
     let (metrics, member) = (&service.metrics.server, &*standing.member);
+    metrics
+        .feature_level
+        .set(member.versions.feature_level.0.into());
     metrics.has_leader.set(i64::from(member.leader != 0));
     metrics
         .is_leader

@@ -2,11 +2,15 @@
 
 use crate::error::Error;
 use crate::identity::{self, Copies};
-use crate::twin;
+use crate::twin::{self, Small};
 use quorate_base::env::{Disk, OpenMode};
+use std::ops::RangeInclusive;
 
-/// The format that this version writes.
-pub const CURRENT: u32 = 2;
+/// The latest format. A directory gets it when its cluster leaves the first feature level.
+pub const CURRENT: u32 = 3;
+
+/// The formats that this version opens without a migration.
+pub const SUPPORTED: RangeInclusive<u32> = 2..=CURRENT;
 
 /// The first bytes of an identity file of format 1.
 const FORMAT_1_MAGIC: &[u8] = b"QRT-IDEN";
@@ -15,7 +19,8 @@ const FORMAT_1_MAGIC: &[u8] = b"QRT-IDEN";
 /// empty or its identity cannot be read; opening it then reports the cause.
 pub fn detect(disk: &dyn Disk) -> Option<u32> {
     match Copies::of(&identity::read(disk, OpenMode::ReadOnly).ok()?) {
-        Copies::Good(..) | Copies::Mixed => Some(CURRENT),
+        Copies::Good(record, _) => Some(of_identity_version(record.content.version())),
+        Copies::Mixed => Some(CURRENT),
         Copies::Newer(version) => Some(of_identity_version(version)),
         Copies::None => None,
         Copies::Bad => {
@@ -33,7 +38,7 @@ pub(crate) const fn of_identity_version(version: u8) -> u32 {
     version as u32 + 1
 }
 
-/// Returns the error for a directory in another format than [`CURRENT`].
+/// Returns the error for a directory whose format is not [`SUPPORTED`].
 pub fn mismatch(disk: &dyn Disk, format: u32) -> Error {
     Error::Foreign {
         path: disk.display(""),

@@ -8,8 +8,10 @@ use super::error::{Error, IoContext, misplaced};
 use super::format;
 use super::lock::Lock;
 use super::twin::{self, Flaw, Found, Record, Small, Twin};
-use quorate_base::codec::codec;
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
+use quorate_base::env::locks::Mutex;
 use quorate_base::env::{Disk, OpenMode, Rng};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_raft::MemberId;
 use std::io;
@@ -49,6 +51,8 @@ pub struct Identity {
     /// The epoch has begun here, and the log may still lack the membership that begins it: this
     /// member alone.
     pub recovering: bool,
+    /// The highest feature level that this member has recorded. Older versions must not start.
+    pub feature_level: FeatureLevel,
 }
 
 /// The membership state in which [`DataDir::open`] found a data directory.
@@ -67,6 +71,7 @@ pub(crate) struct IdentityRecord {
     secret: [u8; 16],
     pub incarnation: u64,
     member: Option<MemberRecord>,
+    feature_level: FeatureLevel,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +86,6 @@ pub(crate) struct MemberRecord {
 }
 
 codec! {
-    struct IdentityRecord { secret, incarnation, member }
     struct MemberRecord {
         cluster_uuid,
         cluster_id,
@@ -93,8 +97,62 @@ codec! {
     }
 }
 
+/// Version 2 appends the feature level. It is not written at the first level, so that a version
+/// that reads only version 1 can still open the directory.
 impl Small for IdentityRecord {
     const MAGIC: [u8; 7] = *b"QRT-IDN";
+    const VERSION: u8 = 2;
+
+    fn version(&self) -> u8 {
+        match self.feature_level {
+            FeatureLevel::FIRST => 1,
+            _ => Self::VERSION,
+        }
+    }
+}
+
+impl Codec for IdentityRecord {
+    fn write(&self, to: &mut Vec<u8>) {
+        self.secret.write(to);
+        self.incarnation.write(to);
+        self.member.write(to);
+        if self.version() > 1 {
+            self.feature_level.write(to);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            secret: from.read()?,
+            incarnation: from.read()?,
+            member: from.read()?,
+            feature_level: match from.rest() {
+                [] => FeatureLevel::FIRST,
+                _ => from.read()?,
+            },
+        })
+    }
+}
+
+/// Records the feature level in a member's identity file, from any thread.
+#[derive(Clone)]
+pub struct FeatureLevelWriter {
+    file: Arc<Mutex<Twin<IdentityRecord>>>,
+}
+
+impl FeatureLevelWriter {
+    /// Raises the recorded level to `level`, unless it is higher. Durable on return.
+    pub fn raise(&self, level: FeatureLevel) -> Result<(), Error> {
+        let mut file = self.file.lock();
+        let record = file.current().content;
+        if level <= record.feature_level {
+            return Ok(());
+        }
+        file.write(IdentityRecord {
+            feature_level: level,
+            ..record
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +170,7 @@ pub(crate) enum Copies {
 /// An open data directory. It holds the directory's exclusive lock until it is dropped.
 pub struct DataDir {
     disk: Arc<dyn Disk>,
-    file: Twin<IdentityRecord>,
+    file: Arc<Mutex<Twin<IdentityRecord>>>,
     boot_nonce: u64,
     _lock: Lock,
 }
@@ -126,6 +184,16 @@ impl DataDir {
     /// A refusal, before anything was changed: [`Error::Locked`], [`Error::TooOpen`],
     /// [`Error::Foreign`], [`Error::LostPromise`]. [`Error::Io`] from the device.
     pub fn open(
+        disk: Arc<dyn Disk>,
+        rng: &mut dyn Rng,
+        holder: u32,
+    ) -> Result<(Self, Opened), Error> {
+        Self::open_up_to(FeatureLevel::LATEST, disk, rng, holder)
+    }
+
+    /// Like [`DataDir::open`], but rejects a directory whose feature level is above `max_level`.
+    pub fn open_up_to(
+        max_level: FeatureLevel,
         disk: Arc<dyn Disk>,
         rng: &mut dyn Rng,
         holder: u32,
@@ -152,31 +220,7 @@ impl DataDir {
         }
         let lock = Lock::take(&*disk, holder).map_err(misplaced)?;
         let found = read(&*disk, OpenMode::Existing)?;
-        let path = || disk.display(IDENTITY_FILE);
-        match Copies::of(&found) {
-            Copies::None | Copies::Good(..) => {}
-            Copies::Bad => {
-                return Err(Error::LostPromise {
-                    path: path(),
-                    why: "both copies of the identity file are damaged".to_owned(),
-                });
-            }
-            Copies::Mixed => {
-                return Err(Error::Foreign {
-                    path: disk.display(""),
-                    found: "has two copies of the identity file that are of different directories"
-                        .to_owned(),
-                    remedy: "Put back its own, \"identity\" or \"identity.copy\", and remove the \
-                             other one.",
-                });
-            }
-            Copies::Newer(version) => {
-                return Err(format::mismatch(
-                    &*disk,
-                    format::of_identity_version(version),
-                ));
-            }
-        }
+        check_copies(&*disk, &found, max_level)?;
         let mut file = match Twin::adopt(Arc::clone(&disk), IDENTITY_FILE, &found) {
             Some(file) => file,
             None => fresh(&disk, rng)?,
@@ -188,7 +232,7 @@ impl DataDir {
         })?;
         let dir = Self {
             disk,
-            file,
+            file: Arc::new(Mutex::new(file)),
             boot_nonce: rng.next_u64(),
             _lock: lock,
         };
@@ -218,6 +262,7 @@ impl DataDir {
             secret: random_id(rng),
             incarnation,
             member,
+            feature_level: FeatureLevel::FIRST,
         };
         Twin::new(
             disk,
@@ -230,22 +275,22 @@ impl DataDir {
 
     /// Returns the member's identity, or `None` if the directory is not part of a cluster yet.
     pub fn identity(&self) -> Option<Identity> {
-        member_identity(self.file.current())
+        member_identity(self.file.lock().current())
     }
 
     /// Whether a change of the identity failed half-way. Only the next start can tell whose
     /// directory this is.
-    pub const fn is_in_doubt(&self) -> bool {
-        self.file.is_in_doubt()
+    pub fn is_in_doubt(&self) -> bool {
+        self.file.lock().is_in_doubt()
     }
 
     /// Which directory this is, also while unjoined. The log's ID.
-    pub const fn directory_id(&self) -> [u8; 16] {
-        self.file.current().owner
+    pub fn directory_id(&self) -> [u8; 16] {
+        self.file.lock().current().owner
     }
 
     /// Returns the directory's start counter, which increases each time it is opened.
-    pub const fn incarnation(&self) -> u64 {
+    pub fn incarnation(&self) -> u64 {
         self.record().incarnation
     }
 
@@ -256,13 +301,23 @@ impl DataDir {
     }
 
     /// Returns the secret, counter and nonce with which this start identifies itself to peers.
-    pub const fn life(&self) -> OwnIncarnation {
+    pub fn life(&self) -> OwnIncarnation {
         let record = self.record();
         OwnIncarnation::new(record.secret, record.incarnation, self.boot_nonce)
     }
 
-    const fn record(&self) -> &IdentityRecord {
-        &self.file.current().content
+    /// Returns a handle that records the feature level.
+    pub fn feature_level_writer(&self) -> FeatureLevelWriter {
+        let file = Arc::clone(&self.file);
+        FeatureLevelWriter { file }
+    }
+
+    fn record(&self) -> IdentityRecord {
+        self.file.lock().current().content
+    }
+
+    fn write(&mut self, record: IdentityRecord) -> Result<(), Error> {
+        self.file.lock().write(record)
     }
 
     /// Makes the directory a member's. Durable on return. The log must have been created before:
@@ -300,9 +355,9 @@ impl DataDir {
                 });
             }
         } else {
-            self.file.write(IdentityRecord {
+            self.write(IdentityRecord {
                 member: Some(member),
-                ..*self.record()
+                ..self.record()
             })?;
         }
         Ok(self
@@ -317,9 +372,9 @@ impl DataDir {
             return Ok(());
         };
         change(&mut member);
-        self.file.write(IdentityRecord {
+        self.write(IdentityRecord {
             member: Some(member),
-            ..*self.record()
+            ..self.record()
         })
     }
 
@@ -389,7 +444,8 @@ impl DataDir {
         let shown = || disk.display(&aside);
         disk.create_dir(&aside).context("create", shown)?;
         let identity = format!("{aside}/{IDENTITY_FILE}");
-        twin::create(disk, &identity, &self.file.current().encode())?;
+        let copy = self.file.lock().current().encode();
+        twin::create(disk, &identity, &copy)?;
         for part in parts {
             let shown = || disk.display(part);
             if disk.exists(part).context("look for", shown)? {
@@ -399,13 +455,56 @@ impl DataDir {
         }
         disk.sync_dir(&aside).context("sync", shown)?;
         disk.sync_dir("").context("sync", || disk.display(""))?;
-        self.file.write(IdentityRecord {
+        self.write(IdentityRecord {
             incarnation: self.record().incarnation + 1,
             member: None,
-            ..*self.record()
+            feature_level: FeatureLevel::FIRST,
+            ..self.record()
         })?;
         Ok(aside)
     }
+}
+
+/// Rejects identity files that are damaged, mixed up or too new.
+fn check_copies(
+    disk: &dyn Disk,
+    found: &Found<IdentityRecord>,
+    max_level: FeatureLevel,
+) -> Result<(), Error> {
+    let path = || disk.display(IDENTITY_FILE);
+    match Copies::of(found) {
+        Copies::Good(record, _) if record.content.feature_level > max_level => {
+            return Err(Error::Foreign {
+                path: disk.display(""),
+                found: format!(
+                    "is at feature level {}, and this member supports levels up to {max_level}",
+                    record.content.feature_level
+                ),
+                remedy: "A feature level cannot be lowered. Use a version that supports it, \
+                             and do not set --max-feature-level below it.",
+            });
+        }
+        Copies::None | Copies::Good(..) => {}
+        Copies::Bad => {
+            return Err(Error::LostPromise {
+                path: path(),
+                why: "both copies of the identity file are damaged".to_owned(),
+            });
+        }
+        Copies::Mixed => {
+            return Err(Error::Foreign {
+                path: disk.display(""),
+                found: "has two copies of the identity file that are of different directories"
+                    .to_owned(),
+                remedy: "Put back its own, \"identity\" or \"identity.copy\", and remove the \
+                             other one.",
+            });
+        }
+        Copies::Newer(version) => {
+            return Err(format::mismatch(disk, format::of_identity_version(version)));
+        }
+    }
+    Ok(())
 }
 
 fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>, Error> {
@@ -428,6 +527,7 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
         secret: random_id(rng),
         incarnation: 0,
         member: None,
+        feature_level: FeatureLevel::FIRST,
     };
     let disk = Arc::clone(disk);
     Ok(Twin::new(disk, IDENTITY_FILE, directory_id, record))
@@ -474,6 +574,7 @@ pub(crate) fn member_identity(record: &Record<IdentityRecord>) -> Option<Identit
         stale: member.stale,
         epoch: member.epoch,
         recovering: member.recovering,
+        feature_level: record.content.feature_level,
     })
 }
 
@@ -520,6 +621,7 @@ mod tests {
             stale: false,
             epoch: 1,
             recovering: false,
+            feature_level: FeatureLevel::FIRST,
         };
         assert_eq!(opened, Opened::Member(identity));
         let refused = dir
@@ -628,7 +730,7 @@ mod tests {
         drop(open(root.path()).unwrap());
         let path = root.path().join("identity.copy");
         let mut bytes = std::fs::read(&path).unwrap();
-        bytes[7] = 2;
+        bytes[7] = 3;
         let length = 16 + bytes[12] as usize;
         let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..length]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
@@ -637,7 +739,7 @@ mod tests {
         assert!(
             refused
                 .to_string()
-                .contains("has on-disk format 3, and this version of Quorate uses format 2"),
+                .contains("has on-disk format 4, and this version of Quorate uses format 3"),
             "{refused}"
         );
     }

@@ -20,7 +20,7 @@ mod twin;
 pub mod wal;
 
 pub use error::Error;
-pub use identity::{DataDir, FILES as IDENTITY_FILES, Identity, Opened};
+pub use identity::{DataDir, FILES as IDENTITY_FILES, FeatureLevelWriter, Identity, Opened};
 pub use lock::Lock;
 pub use peers::{PeerDecision, PeerRefusal, PeersSeen};
 pub use recovery::Verdict;

@@ -25,7 +25,13 @@ const ITEMS_MAX: usize = 1 << 16;
 
 pub(crate) trait Small: Codec + Clone + PartialEq {
     const MAGIC: [u8; 7];
+    /// The latest version that can be read.
     const VERSION: u8 = 1;
+
+    /// Returns the version with which this value is written.
+    fn version(&self) -> u8 {
+        Self::VERSION
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +54,7 @@ impl<T: Small> Record<T> {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![0; HEADER_BYTES];
         bytes[..7].copy_from_slice(&T::MAGIC);
-        bytes[7] = T::VERSION;
+        bytes[7] = self.content.version();
         self.owner.write(&mut bytes);
         self.generation.write(&mut bytes);
         self.content.write(&mut bytes);

@@ -16,7 +16,7 @@ mod workload;
 
 pub use access::*;
 pub use auth::*;
-pub use rules::{NO_BACKUP, NO_MONITORING, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
+pub use rules::{NO_BACKUP, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;
 pub use status::*;

@@ -23,7 +23,6 @@ const fn rule(path: &'static [&'static str], rule: &'static str, message: &'stat
 
 /// What this version does not do, and what to do instead.
 pub const NO_BACKUP: &str = "not available in this version; leave it out, and save all keys with `quorate list --values --output json`";
-pub const NO_MONITORING: &str = "not available in this version; leave it out, and install PodMonitor and alerts for all clusters with the chart's metrics.podMonitor and metrics.prometheusRule, or from deploy/kustomize/monitoring";
 pub const NO_RESTORE: &str =
     "not available in this version; create the cluster with spec.bootstrap.new and write the data";
 /// Accepts no value.
@@ -130,8 +129,11 @@ pub(super) const RULES: &[CelRule] = &[
         "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'",
         "clientSecrets needs tls.client.mode OperatorManaged",
     ),
-    rule(&["spec", "monitoring"], NEVER, NO_MONITORING),
-    rule(&["spec", "backup"], NEVER, NO_BACKUP),
+    rule(
+        &["spec", "backup"],
+        "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)",
+        NO_BACKUP,
+    ),
     rule(
         &["spec", "service"],
         "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'",

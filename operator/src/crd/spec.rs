@@ -188,13 +188,13 @@ pub struct KvClusterSpec {
     /// The NetworkPolicy of the members.
     #[serde(default)]
     pub network_policy: NetworkPolicySpec,
-    /// Objects for Prometheus. Not available in this version; the operator's chart has them for all
+    /// Deprecated and ignored. The operator's chart installs the PodMonitor and the alerts for all
     /// clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitoring: Option<Unavailable>,
-    /// Scheduled backups. Not available in this version.
+    /// Scheduled backups. Not available in this version: a spec that requests a backup is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<Unavailable>,
+    pub backup: Option<BackupSpec>,
     /// Suspend the operator for this cluster. It still updates the status, and deletes the cluster
     /// when its object is deleted.
     #[serde(default)]
@@ -245,7 +245,21 @@ pub struct BootstrapSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct NewSpec {}
 
-/// What a later version does: any value is refused, with what to do instead.
+/// Backup settings. The first release stored defaults for them in every object.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
+pub struct BackupSpec {
+    /// Cron schedule. Not available in this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 128))]
+    pub schedule: Option<String>,
+    /// Back up before the cluster is deleted. Not available in this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_delete: Option<bool>,
+}
+
+/// A section whose fields this version does not read.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct Unavailable {}

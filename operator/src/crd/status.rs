@@ -293,6 +293,9 @@ pub struct VersionStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub feature: Option<String>,
+    /// Feature level of the cluster. A version that does not support it can no longer run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<i32>,
 }
 
 /// Volumes of the members.

@@ -139,13 +139,14 @@ fn object(
     };
     let known = schema.get("properties").and_then(Value::as_object);
     let free = schema.get("additionalProperties");
+    let keeps_unknown = schema.contains_key("x-kubernetes-preserve-unknown-fields");
     for (key, location, field) in fields {
         let path = below(key);
         if let Some(schema) = known.and_then(|known| known.get(key)) {
             value(field, schema, &path)?;
         } else if let Some(schema) = free {
             value(field, schema, &path)?;
-        } else if let Some(known) = known {
+        } else if let Some(known) = known.filter(|_| !keeps_unknown) {
             let problem = match nearest(key, known.keys()) {
                 Some(name) => format!("is not a field; did you mean `{name}`?"),
                 None => format!("is not a field; known here: {}", names(known)),

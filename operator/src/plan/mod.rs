@@ -40,6 +40,7 @@ mod volumes;
 pub use decision::{Note, Reason};
 pub use facts::{Facts, quorum};
 pub use guard::Verdict;
+pub use identity::conflict;
 pub use recover::{has_lost_its_data, what_is_known};
 pub use step::{Failed, Latch, Outcome, Step};
 

@@ -195,7 +195,11 @@ impl<A: Addresses> Members<A> {
     pub async fn brief(&mut self, status: &KvClusterStatus) {
         let listening = status.members.iter().filter(|row| row.version.is_some());
         let clients = listening.filter_map(|row| self.client(row.ordinal).ok());
-        let status = serde_json::to_string(status).unwrap_or_default();
+        let shown = KvClusterStatus {
+            conditions: status.main_conditions().cloned().collect(),
+            ..status.clone()
+        };
+        let status = serde_json::to_string(&shown).unwrap_or_default();
         let tell = |mut client: Client| {
             let request = pb::BriefRequest {
                 status: status.clone(),
@@ -316,6 +320,7 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             index: answer.last_log_index,
         },
         version: answer.version,
+        feature_level: answer.feature_level.max(1),
         ready: false,
         settings: SettingsView {
             digest: Some(answer.config_hash).filter(|digest| !digest.is_empty()),

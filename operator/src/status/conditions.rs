@@ -1,4 +1,4 @@
-//! The seven conditions, derived from values, each with a reason and a sentence.
+//! The seven main conditions, derived from values, each with a reason and a sentence.
 //!
 //! `Ready`, `Reconciling` and `Stalled` follow the conventions of kstatus, so that tools that know
 //! nothing of us can wait for a cluster (`ready.rs`); the other four say how its parts are. `True`
@@ -6,7 +6,7 @@
 //! flips. All are present from the first write on.
 
 use super::ready::{ready, reconciling, stalled};
-use super::{Inputs, evidence, quorum_state, room};
+use super::{Inputs, detailed, evidence, quorum_state, room};
 use crate::certificates::Encryption;
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
@@ -44,7 +44,7 @@ pub(super) fn render(
     inputs: &Inputs,
     previous: &KvClusterStatus,
 ) -> Vec<ConditionStatus> {
-    let findings = vec![
+    let mut findings = vec![
         ready(facts, inputs),
         reconciling(facts, inputs),
         stalled(facts, inputs),
@@ -53,6 +53,7 @@ pub(super) fn render(
         storage_ready(facts, inputs),
         tls_ready(inputs),
     ];
+    findings.extend(detailed::findings(facts, inputs));
     finish(findings, inputs.observed, previous)
 }
 
@@ -81,7 +82,8 @@ pub(super) fn render_invalid(
         };
         finding(type_, status, "InvalidSpec", message)
     };
-    finish(TYPES.iter().map(of).collect(), observed, previous)
+    let findings = TYPES.iter().map(of).chain(detailed::of_invalid(invalid));
+    finish(findings.collect(), observed, previous)
 }
 
 /// Adds the times and sorts by type.

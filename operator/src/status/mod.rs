@@ -5,12 +5,14 @@
 //! status (H55). Must not know: who writes it where.
 
 mod conditions;
+mod detailed;
 mod evidence;
 mod members;
 mod ready;
 mod room;
 mod steps;
 
+use crate::crd::ConditionStatus;
 use std::collections::BTreeMap;
 
 use crate::certificates::{Encryption, Use, UseView};
@@ -24,6 +26,14 @@ use crate::observed::{Observed, Seen};
 use crate::plan::{Facts, Failed, Plan, Reason, quorum};
 use crate::quantity::show_bytes;
 use crate::record::{OperationKind, Record};
+
+impl KvClusterStatus {
+    /// Returns the conditions that tools display. The others repeat parts of them.
+    pub fn main_conditions(&self) -> impl Iterator<Item = &ConditionStatus> {
+        let all = self.conditions.iter();
+        all.filter(|it| !detailed::TYPES.contains(&it.type_.as_str()))
+    }
+}
 
 pub struct Inputs<'a> {
     /// The resource, with the spec in force and its stored status.
@@ -172,7 +182,10 @@ fn version(inputs: &Inputs, previous: &KvClusterStatus, status: &KvClusterStatus
             .collect::<Vec<_>>()
     };
     let last = previous.version.clone().unwrap_or_default();
+    let nodes = inputs.observed.nodes.values().filter_map(Seen::known);
+    let levels = nodes.filter_map(|node| i32::try_from(node.feature_level).ok());
     VersionStatus {
+        feature_level: levels.max().max(last.feature_level),
         current: running.min_by_key(parts).or(last.current),
         target: Some(inputs.desired.version.clone()),
         feature: last.feature,

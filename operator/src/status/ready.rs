@@ -68,16 +68,21 @@ fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         std::cmp::Ordering::Greater => return Some(("ScalingDown", counted)),
         std::cmp::Ordering::Equal => {}
     }
+    Some(("MemberNotReady", unready_voter(facts, inputs)?))
+}
+
+/// Describes the voters that are unhealthy, or the first one that is not ready.
+pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
     let is_ready = |id: &MemberId| {
         let slot = facts.member(*id).and_then(|member| member.slot);
         let node = slot.and_then(|slot| inputs.observed.nodes.get(&slot));
         node.and_then(Seen::known).is_some_and(|node| node.ready)
     };
-    if facts.healthy.len() < voters {
-        return Some(("MemberNotReady", quorum_message(facts)));
+    if facts.healthy.len() < facts.voters.len() {
+        return Some(quorum_message(facts));
     }
     let unready = facts.voters.iter().find(|id| !is_ready(id))?;
-    Some(("MemberNotReady", format!("Member {unready} is not ready.")))
+    Some(format!("Member {unready} is not ready."))
 }
 
 /// What is still being done although every member is ready.
@@ -87,17 +92,7 @@ fn unfinished(inputs: &Inputs) -> Option<Said> {
         let words = words.unwrap_or_else(|| format!("{} is under way.", operation.kind.name()));
         return Some((doing(&operation.kind), words));
     }
-    let slots = inputs.observed.slots.known();
-    let mut lives = slots.into_iter().flat_map(|slots| slots.lives.values());
-    if let Some(life) = lives.find(|life| life.outdated) {
-        let message = format!("{} runs with an older template.", life.label);
-        return Some(("Updating", message));
-    }
-    let target = &inputs.desired.version;
-    let nodes = inputs.observed.nodes.iter();
-    let mut versions = nodes.filter_map(|(slot, node)| Some((slot, &node.known()?.version)));
-    if let Some((slot, version)) = versions.find(|(_, version)| *version != target) {
-        let message = format!("Ordinal {slot} runs {version}, {target} is wanted.");
+    if let Some(message) = outdated_member(inputs) {
         return Some(("Updating", message));
     }
     if let AuthView::Differences(Seen::Known(changes)) = &inputs.observed.auth
@@ -108,6 +103,22 @@ fn unfinished(inputs: &Inputs) -> Option<Said> {
     }
     let note = noted(inputs, &[Reason::SettingsPending, Reason::AuthPending])?;
     Some((note.reason.name(), note.message.clone()))
+}
+
+/// Describes the first member that runs an older template or another version.
+pub(super) fn outdated_member(inputs: &Inputs) -> Option<String> {
+    let slots = inputs.observed.slots.known();
+    let mut lives = slots.into_iter().flat_map(|slots| slots.lives.values());
+    if let Some(life) = lives.find(|life| life.outdated) {
+        return Some(format!("{} runs with an older template.", life.label));
+    }
+    let target = &inputs.desired.version;
+    let nodes = inputs.observed.nodes.iter();
+    let mut versions = nodes.filter_map(|(slot, node)| Some((slot, &node.known()?.version)));
+    let (slot, version) = versions.find(|(_, version)| *version != target)?;
+    Some(format!(
+        "Ordinal {slot} runs {version}, {target} is wanted."
+    ))
 }
 
 /// An operation in the words of reasons.
@@ -140,13 +151,17 @@ fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     {
         return Some(("NoSpace", message));
     }
+    Some(("ForeignChange", foreign_member(facts)?))
+}
+
+/// Describes the first member that the operator has not added.
+pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
     let members = &facts.membership?.members;
     let (id, _) = members.iter().find(|(_, member)| member.slot.is_none())?;
-    let message = format!(
+    Some(format!(
         "Member {id} has an address that is none of this cluster's pods; somebody else added it. \
          Remove it with `quorate member remove {id}`."
-    );
-    Some(("ForeignChange", message))
+    ))
 }
 
 /// The step of this pass has failed, and not for the first time.

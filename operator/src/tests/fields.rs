@@ -16,7 +16,7 @@ use crate::validate::{Invalid, validate};
 use serde_json::{Value, json};
 
 /// What this version does not do.
-const REFUSED: &[&str] = &["backup", "bootstrap.restore", "monitoring"];
+const REFUSED: &[&str] = &["backup.onDelete", "backup.schedule", "bootstrap.restore"];
 
 /// Fields that are refused unless another is set, and that other one.
 const NEEDS: &[(&str, &str)] = &[
@@ -75,6 +75,11 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "clusterDomain",
         "kubernetes/passes.rs",
         "member_addresses_use_the_domain_of_the_spec",
+    ),
+    (
+        "monitoring",
+        "manifests.rs",
+        "defaults_that_the_first_release_stored_are_accepted_with_warnings",
     ),
     (
         "repair.corruptMember",

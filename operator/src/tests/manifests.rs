@@ -41,6 +41,19 @@ fn every_example_of_the_repository_is_valid() {
 }
 
 #[test]
+fn defaults_that_the_first_release_stored_are_accepted_with_warnings() {
+    let stored = "{backup: {onDelete: false, retention: {keep: 7}, suspend: false}, \
+                  monitoring: {podMonitor: {enabled: true, interval: 30s}}}";
+    let cluster = check(&format!("{HEAD}spec: {stored}\n")).expect("valid");
+    let desired = validate(&cluster, &Record::default(), member_settings).expect("valid");
+    let fields = desired
+        .warnings
+        .iter()
+        .filter_map(|it| it.split(' ').next());
+    assert_eq!(Vec::from_iter(fields), ["spec.backup", "spec.monitoring"]);
+}
+
+#[test]
 fn deprecated_corrupt_member_is_accepted_with_a_warning() {
     let desired = |spec: &str| {
         let cluster = check(&format!("{HEAD}spec: {spec}\n")).expect("valid");
@@ -197,10 +210,6 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         (
             "spec: {backup: {schedule: '0 3 * * *', onDelete: true}}",
             "spec.backup: not available in this version; leave it out, and save all keys with",
-        ),
-        (
-            "spec: {monitoring: {podMonitor: {enabled: true}}}",
-            "spec.monitoring: not available in this version; leave it out, and install PodMonitor",
         ),
         (
             "spec: {bootstrap: {restore: {source: {s3: {bucket: a}}}}}",

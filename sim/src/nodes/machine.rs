@@ -11,6 +11,7 @@ use super::observer::{FORK, Observer};
 use super::options::Options;
 use super::threads::{MachineClock, Process, Threads};
 use super::traps::Trap;
+use super::upgrades::Binary;
 use super::world::{POLL_MS, sleep_ms};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::{Image, Latency, SimDisk, Tape};
@@ -47,6 +48,7 @@ pub struct Machine {
     pub threads: Arc<Threads>,
     /// What the next process is started with; `None`: nothing is to run here.
     pub program: Mutex<Option<Program>>,
+    pub binary: Mutex<Binary>,
     pub harm: Mutex<Harm>,
     pub trap: Mutex<Option<Trap>>,
     pub recording: Mutex<Recording>,
@@ -118,6 +120,7 @@ impl Machine {
             clock: Arc::new(MachineClock::new(threads)),
             threads: Arc::clone(threads),
             program: Mutex::default(),
+            binary: Mutex::default(),
             harm: Mutex::default(),
             trap: Mutex::default(),
             recording: Mutex::default(),
@@ -144,6 +147,7 @@ impl Machine {
             name: format!("{}{FORK}", self.name.trim_end_matches(FORK)),
             disk,
             program: Mutex::new(self.program.lock().clone()),
+            binary: Mutex::new(self.binary.lock().newest_so_far()),
             ..Arc::into_inner(blank).expect("nobody else knows it")
         })
     }
@@ -197,7 +201,11 @@ impl Machine {
         let listener = network.listen(SocketAddr::new(self.address, PEER_PORT));
         let peers = PeerPort {
             listeners: vec![listener.expect("the last process has ended")],
-            dialer: Dialer { network, tls: None },
+            dialer: Dialer {
+                network,
+                tls: None,
+                capabilities: self.binary.lock().capabilities(),
+            },
         };
         let mut running = Running::start(config, environment, peers, Arc::clone(&metrics))?;
         let settings = Settings::open(config.hot.clone(), None, &metrics.server);
@@ -249,6 +257,7 @@ impl Machine {
         let is_excused = had_disk_error
             || self.is_harmed()
             || self.state.lock().has_stalled
+            || (self.binary.lock().may_be_too_old() && reason.contains("feature level"))
             || (is_new && reason.contains("space"));
         self.observer.ensure(is_excused, "goes-on", || {
             format!("{} has ended by itself: {reason}", self.name)

@@ -23,6 +23,7 @@ mod options;
 mod revisions;
 mod threads;
 mod traps;
+mod upgrades;
 mod watchers;
 mod world;
 
@@ -117,6 +118,7 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
 }
 
 fn history(world: &Arc<World>) -> Result<Summary, Violation> {
+    upgrades::start(world);
     let kubernetes = world.options.operator.then(|| Kubernetes::start(world));
     if kubernetes.is_none() {
         admin::start(world);
@@ -140,6 +142,7 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
             None => admin::has_settled(world)?,
         }
         holders::have_ended(world)?;
+        upgrades::has_risen(world)?;
         let mut machines = world.members().into_iter().map(|(_, machine)| machine);
         machines.try_for_each(|machine| serves(world, &machine))
     })?;

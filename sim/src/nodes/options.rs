@@ -64,6 +64,12 @@ pub struct Options {
     pub watchers: u64,
     /// Clients that hold leases.
     pub holders: u64,
+    /// Whether machines run the current binary. Otherwise all stay at the first feature level.
+    pub has_levels: bool,
+    /// The longest pause between two upgrades or rollbacks, in ms; 0 for none.
+    pub upgrades_ms: u64,
+    /// The members' `--rollback-window`, in ms.
+    pub rollback_window_ms: u64,
     /// Whether the operator runs the cluster. The next four need it.
     pub operator: bool,
     /// Of a thousand of its effects, those that fail, or whose answer is lost.
@@ -98,6 +104,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "stale-reads": stale_reads = 0;
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
+    "upgrades": upgrades_ms = 0;
     "crash-states": crash_states = false;
     "stop-questions": stop_questions = false;
     "watchers": watchers = 0;
@@ -130,6 +137,9 @@ const OPERATOR_EVERY: u64 = 25;
 
 /// Earlier seeds have neither watchers nor leases, and so keep the histories that are on record.
 const FIRST_WATCHED_SEED: u64 = 100_001;
+
+/// Earlier seeds stay at the first feature level for the same reason, as does one in eight others.
+const FIRST_UPGRADED_SEED: u64 = 1_000_001;
 
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -168,6 +178,9 @@ impl Mixture for Options {
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
             compares: false,
+            has_levels: seed >= FIRST_UPGRADED_SEED && seed % 8 != 6,
+            upgrades_ms: 0,
+            rollback_window_ms: 0,
             watchers: 0,
             holders: 0,
             traps: false,
@@ -208,6 +221,10 @@ impl Mixture for Options {
             options.watchers = maybe(tape, 700, &[1, 3]);
             options.holders = maybe(tape, 600, &[1, 4]);
             options.compares = tape.chance(500);
+        }
+        if options.has_levels && !options.operator {
+            options.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
+            options.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
         }
         options
     }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use quorate_support::shell;
 
 const FIX: &str = "cargo xtask fix";
+const CHART_YAML: &str = "charts/quorate-operator/Chart.yaml";
 
 /// Every generated file with its content.
 fn generated() -> Result<Vec<(String, String)>> {
@@ -25,6 +26,7 @@ fn generated() -> Result<Vec<(String, String)>> {
             "charts/quorate-operator/README.md".to_owned(),
             values::readme()?,
         ),
+        (CHART_YAML.to_owned(), chart_yaml()?),
         (dashboards::METRICS.to_owned(), dashboards::metrics_list()?),
     ];
     for (from, suffix) in [("deploy/dashboards", ".json"), ("deploy/alerts", ".yaml")] {
@@ -75,6 +77,25 @@ pub fn generated_files_are_current() -> Result<Vec<Finding>> {
         }
     }
     Ok(found)
+}
+
+/// Returns `Chart.yaml` with the workspace's version wherever it names one.
+fn chart_yaml() -> Result<String> {
+    let version = env!("CARGO_PKG_VERSION");
+    let versioned = [
+        ("version: ", version.to_owned()),
+        ("appVersion: ", format!("\"{version}\"")),
+        ("      image: quorate/quorate:", version.to_owned()),
+    ];
+    let with_version =
+        |line: &str| match versioned.iter().find(|(start, _)| line.starts_with(start)) {
+            Some((start, value)) => format!("{start}{value}\n"),
+            None => format!("{line}\n"),
+        };
+    Ok(shell::read(&shell::root().join(CHART_YAML))?
+        .lines()
+        .map(with_version)
+        .collect())
 }
 
 /// The CustomResourceDefinition as a template: helm never upgrades what lies in `crds/`.

@@ -15,6 +15,8 @@ mod promql;
 mod render;
 mod scrape;
 mod tools;
+
+pub use tools::Tools;
 mod values;
 
 use anyhow::{Context, Result, bail};

@@ -35,12 +35,9 @@ pub fn entries(tree: &Path) -> Result<Entries> {
             .flat_map(|it| it.split(", "))
             .map(|it| format!("condition reason {it}")),
     );
-    let conditions = read("operator/src/status/conditions.rs")?;
-    let types = conditions
-        .split("const TYPES")
-        .nth(1)
-        .and_then(|it| it.split("];").next());
-    entries.extend(quoted(types.unwrap_or_default()).map(|it| format!("condition type {it}")));
+    for path in files(tree, &["operator/src/status"], ".rs")? {
+        entries.extend(conditions(&shell::read(&path)?));
+    }
     for line in read("cli/src/failure.rs")?
         .lines()
         .filter(|line| line.contains("Failure::"))
@@ -57,6 +54,23 @@ pub fn entries(tree: &Path) -> Result<Entries> {
         entries.extend(names(code));
     }
     Ok(entries)
+}
+
+/// Returns the condition types that a file lists, and the reasons that follow a status in it.
+fn conditions(code: &str) -> Vec<String> {
+    let types = code
+        .split("const TYPES")
+        .nth(1)
+        .and_then(|it| it.split("];").next());
+    let types = quoted(types.unwrap_or_default()).map(|it| format!("condition type {it}"));
+    let after_status = ["\"True\", \"", "\"False\", \""]
+        .into_iter()
+        .flat_map(|it| code.split(it).skip(1));
+    let reasons = after_status.filter_map(|rest| rest.split('"').next());
+    let reasons = reasons.filter(|it| it.chars().all(char::is_alphabetic));
+    types
+        .chain(reasons.map(|it| format!("condition reason {it}")))
+        .collect()
 }
 
 fn files(tree: &Path, directories: &[&str], suffix: &str) -> Result<Vec<PathBuf>> {

@@ -8,8 +8,8 @@ mod declared;
 mod outputs;
 mod rust;
 
-use crate::releases::{self, Release};
 use anyhow::{Result, bail};
+use quorate_support::releases::{self, Release};
 use quorate_support::{cluster, shell};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,14 +1,16 @@
 //! `cargo xtask upgrade`: a rolling upgrade from the latest release, and a rolling rollback.
 //!
 //! Clients write, watch and renew a lease throughout. The first member stays down until it
-//! needs a snapshot, so that snapshots are sent from old to new and from new to old.
+//! needs a snapshot, so that snapshots are sent from old to new and from new to old. A second
+//! upgrade then raises the feature level, after which the old binary must be rejected.
 
 mod load;
 
-use crate::releases::LATEST;
+use crate::client::Client;
 use anyhow::{Context, Result, ensure};
 use load::Load;
 use quorate_support::cluster::{self, Cluster, Server};
+use quorate_support::releases::LATEST;
 use quorate_support::{shell, wait};
 use std::path::Path;
 use std::time::Duration;
@@ -45,7 +47,7 @@ pub fn run() -> Result<()> {
             }
             load.compare_hashes()?;
         }
-        Ok(())
+        upgrade_and_raise(&mut cluster, &load, &new.program)
     });
     for slot in 0..3 {
         let log = cluster.log(slot);
@@ -57,12 +59,71 @@ pub fn run() -> Result<()> {
         );
     }
     rolled?;
+    check_old_binary_is_rejected(&mut cluster, &old, &new.program)?;
+    load.compare_hashes()?;
     println!(
         "upgrade: from {} and back: {} writes kept, no gap in the watch, the lease alive, equal hashes",
         LATEST.commit,
         load.acknowledged()
     );
     Ok(())
+}
+
+/// Checks that the level can rise only when the last member is upgraded, and raises it.
+fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<()> {
+    let client = Client {
+        program: new.to_path_buf(),
+        endpoint: cluster.endpoint(0),
+    };
+    for slot in 0..3 {
+        if slot > 0 {
+            let raised = client.json("feature-level raise");
+            ensure!(
+                raised.is_err(),
+                "the level has risen beside an old member: {raised:?}"
+            );
+        }
+        replace(cluster, load, slot, new, false)?;
+    }
+    wait::try_until("the rollback window to start", TIMEOUT, || {
+        Ok(client.json("feature-level")?["rises_in_seconds"].is_u64())
+    })?;
+    let raised = client.json("feature-level raise")?;
+    let levels = (
+        raised["previous_level"].as_u64(),
+        raised["feature_level"].as_u64(),
+    );
+    ensure!(levels.0 < levels.1, "the level has not risen: {raised}");
+    println!(
+        "upgrade: the feature level has risen to {}",
+        raised["feature_level"]
+    );
+    Ok(())
+}
+
+fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -> Result<()> {
+    cluster.stop(0)?;
+    let logged = cluster.log(0).len();
+    cluster.set_program(old);
+    cluster.spawn(0, &[])?;
+    wait::until("the old binary to exit", TIMEOUT, || {
+        cluster.exit_status(0).is_some()
+    })?;
+    let (code, log) = (
+        cluster.exit_status(0).and_then(|it| it.code()),
+        cluster.log(0),
+    );
+    let log = &log[logged..];
+    ensure!(
+        code == Some(4) && log.contains("newer version"),
+        "the old binary exited with {code:?}:\n{log}"
+    );
+    println!(
+        "upgrade: the old binary is rejected: {}",
+        log.lines().last().unwrap_or_default()
+    );
+    cluster.set_program(new);
+    cluster.restart(0).map(drop)
 }
 
 fn replace(

@@ -7,5 +7,6 @@ pub mod fixtures;
 pub mod go;
 pub mod http;
 pub mod packages;
+pub mod releases;
 pub mod shell;
 pub mod wait;

@@ -135,8 +135,8 @@ fn is_other<T>(name: &str, declared: &BTreeMap<String, T>) -> bool {
     name != ROOT && !declared.contains_key(name)
 }
 
-/// A role has one permission for each interval.
-fn merged(permissions: &[Permission]) -> Vec<Permission> {
+/// Merges the permissions for the same key range, because a role has only one for each.
+pub fn merged(permissions: &[Permission]) -> Vec<Permission> {
     let mut merged: Vec<Permission> = Vec::new();
     for next in permissions {
         match merged.iter_mut().find(|it| it.interval == next.interval) {
@@ -216,7 +216,10 @@ mod tests {
 
     fn after(mut auth: Auth, changes: &[AuthOp]) -> Auth {
         for change in changes {
-            auth = auth.changed(change).expect("no change is refused").0;
+            auth = auth
+                .changed(change, quorate_base::feature_level::FeatureLevel::LATEST)
+                .expect("no change is refused")
+                .0;
         }
         auth
     }

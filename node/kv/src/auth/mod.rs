@@ -3,15 +3,19 @@
 //! Must not know: passwords, tokens, which call needs which right.
 
 mod declared;
+mod limits;
 mod sessions;
 mod types;
 
-pub use declared::{Declared, DeclaredUser};
+pub use declared::{Declared, DeclaredUser, merged};
+pub use limits::ROW_BYTES_MAX;
 pub(super) use sessions::Sessions;
 pub use types::*;
 
 use super::interval_set::IntervalSet;
+use super::types::Interval;
 use quorate_base::codec::codec;
+use quorate_base::feature_level::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
@@ -120,7 +124,11 @@ impl Auth {
     }
 
     /// What a command makes of this, and the rows that differ beside the status.
-    pub(super) fn changed(&self, op: &AuthOp) -> Result<(Self, Vec<Row>), AuthError> {
+    pub(super) fn changed(
+        &self,
+        op: &AuthOp,
+        level: FeatureLevel,
+    ) -> Result<(Self, Vec<Row>), AuthError> {
         let locks_root_out = match op {
             AuthOp::DeleteUser { user: name } | AuthOp::DeleteRole { role: name } => name == ROOT,
             AuthOp::RevokeRole { user, role } => user == ROOT && role == ROOT,
@@ -139,12 +147,13 @@ impl Auth {
         for (name, account) in &self.users {
             next.set_user(name, Some(Arc::clone(&account.user)));
         }
-        let rows = next.apply(op)?;
+        let rows = next.apply(op, level)?;
+        limits::check(self, &next, &rows, level)?;
         next.status.revision += u64::from(!rows.is_empty());
         Ok((next, rows))
     }
 
-    fn apply(&mut self, op: &AuthOp) -> Result<Vec<Row>, AuthError> {
+    fn apply(&mut self, op: &AuthOp, level: FeatureLevel) -> Result<Vec<Row>, AuthError> {
         let since = self.status.revision + 1;
         let row = match op {
             AuthOp::Enable => {
@@ -198,9 +207,9 @@ impl Auth {
                 let holders = users.iter().flat_map(|user| self.revoke_role(user, role));
                 return Ok(holders.chain([row]).collect());
             }
-            AuthOp::Permit { role, permission } => self.permit(role, permission)?,
+            AuthOp::Permit { role, permission } => self.permit(role, permission, level)?,
             AuthOp::Forbid { role, interval } => {
-                let mut all = self.role(role)?.to_vec();
+                let mut all = self.without_duplicates(role, interval, level)?;
                 let at = all.iter().position(|it| it.interval == *interval);
                 all.remove(at.ok_or(AuthError::PermissionNotGranted)?);
                 self.set_role(role, Some(all))
@@ -223,14 +232,34 @@ impl Auth {
         self.edit_user(user, |user| _ = user.roles.remove(role))
     }
 
-    fn permit(&mut self, role: &str, permission: &Permission) -> Result<Row, AuthError> {
+    /// Returns a role's permissions with only the first one for `interval`. Version 0.1.0 imported
+    /// duplicates from etcd, and the first feature level keeps them.
+    fn without_duplicates(
+        &self,
+        role: &str,
+        interval: &Interval,
+        level: FeatureLevel,
+    ) -> Result<Vec<Permission>, AuthError> {
+        let (mut all, mut is_seen) = (self.role(role)?.to_vec(), false);
+        if level >= FeatureLevel::BOUNDED_AUTH {
+            all.retain(|it| it.interval != *interval || !std::mem::replace(&mut is_seen, true));
+        }
+        Ok(all)
+    }
+
+    fn permit(
+        &mut self,
+        role: &str,
+        permission: &Permission,
+        level: FeatureLevel,
+    ) -> Result<Row, AuthError> {
         let interval = &permission.interval;
         let start = interval.start();
         require(
             !start.is_empty() && interval.contains(start),
             AuthError::InvalidChange,
         )?;
-        let mut all = self.role(role)?.to_vec();
+        let mut all = self.without_duplicates(role, interval, level)?;
         match all.iter_mut().find(|it| it.interval == *interval) {
             Some(same) => *same = permission.clone(),
             None => all.insert(

@@ -165,6 +165,8 @@ pub enum AuthError {
     RootRoleMissing,
     /// It would lock root out, or its interval is empty.
     InvalidChange,
+    /// The user or role would exceed its size limit.
+    TooLarge,
     /// The token is no longer valid, for example because the user's password has changed.
     InvalidToken,
     /// The user lacks the required permission, or a certificate names an unknown user.

@@ -88,6 +88,7 @@ impl Core {
         self.allow_durable();
         self.store.end_batch();
         self.follow_leases();
+        self.follow_feature_level();
         self.reads.applied(self.applied().index);
         for (counter, applied) in answers {
             self.own.applied(counter);
@@ -148,6 +149,7 @@ impl Core {
     /// it contains is applied, however it came there.
     pub fn state_replaced(&mut self, before: EntryId) {
         self.comparison.reset();
+        self.follow_feature_level();
         let last = self.applied();
         if last.index > before.index {
             self.to_apply.skip_to(last.index);

@@ -3,6 +3,7 @@
 //! Must not know: how any of it is carried out.
 
 use crate::peer::PeerMessage;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, LogIndex, Persist, SnapshotWanted};
 
 /// What a turn asks of the driver, in the order in which it may be carried out.
@@ -20,6 +21,8 @@ pub struct Effects {
     /// Known to be committed, and durable here: a hint for the next start.
     pub commit: Option<EntryId>,
     pub peers_changed: bool,
+    /// The feature level has risen to this, and must be recorded in the identity file.
+    pub feature_level: Option<FeatureLevel>,
     /// A repair has come to its end: to be made durable, then [`super::Core::repair_ended`].
     pub repaired: bool,
 }

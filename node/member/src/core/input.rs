@@ -74,6 +74,9 @@ pub enum AdminCall {
         to: Option<u64>,
         reply: AdminReply<u64>,
     },
+    RaiseFeatureLevel {
+        reply: AdminReply<()>,
+    },
     CanStop {
         id: u64,
         reply: AdminReply<CanStop>,
@@ -88,6 +91,7 @@ impl AdminCall {
         match self {
             Self::Bootstrap { reply, .. }
             | Self::Join { reply, .. }
+            | Self::RaiseFeatureLevel { reply }
             | Self::Recover { reply, .. } => reply.send(Err(error.clone())),
             Self::Change { reply, .. } | Self::Membership { reply } => {
                 reply.send(Err(error.clone()))

@@ -76,6 +76,7 @@ impl Core {
         let (request, reply) = match call {
             AdminCall::Change { request, reply } => (request, reply),
             AdminCall::TransferLeader { to, reply } => return self.transfer(to, reply),
+            AdminCall::RaiseFeatureLevel { reply } => return self.request_feature_level(reply),
             AdminCall::CanStop { id, reply } => {
                 reply.send(self.can_stop(id));
                 return;

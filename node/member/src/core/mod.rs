@@ -16,6 +16,7 @@ mod changes;
 mod comparison;
 mod duties;
 pub mod effects;
+mod feature_level;
 mod forward;
 mod history;
 pub mod input;
@@ -46,6 +47,7 @@ use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
 use crate::core::duties::OwnProposals;
 use crate::core::effects::{Counts, Effects};
+use crate::core::feature_level::FeatureLevels;
 use crate::core::history::Healing;
 use crate::core::input::Input;
 use crate::core::leader::LeaderTracker;
@@ -60,8 +62,9 @@ use crate::core::retention::Retention;
 use crate::core::time::Time;
 use crate::core::verdict::Verdict;
 use crate::ids;
-use crate::peer::PeerMessage;
+use crate::peer::{Capabilities, PeerMessage};
 use crate::types::RequestError;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::OwnIncarnation;
 use quorate_kv::{self as kv, Member};
 use quorate_raft::{EntryId, LogIndex, MemberId, Message, Node, Output, ReadError, RoleKind};
@@ -98,6 +101,12 @@ pub struct CoreConfig {
     pub max_learners: usize,
     pub strict_reconfig_check: bool,
     pub comparison: Comparing,
+    pub capabilities: Capabilities,
+    /// The level in the identity file. The state can be at a lower one while it is rebuilt.
+    pub recorded_level: FeatureLevel,
+    /// Whether this process has created the cluster.
+    pub is_new_cluster: bool,
+    pub rollback_window_ms: u64,
 }
 
 /// One member: Raft, the state machine, and the requests that wait for them.
@@ -138,6 +147,7 @@ pub struct Core {
     filter: MessageFilter,
     refusals: Refusals,
     comparison: Comparison,
+    levels: FeatureLevels,
 
     // The phase of this member.
     /// `store` is closed, and another state is about to replace it.
@@ -185,6 +195,7 @@ impl Core {
             filter: MessageFilter::default(),
             refusals: Refusals::new(),
             comparison: Comparison::new(config.comparison.is_on()),
+            levels: FeatureLevels::new(config.recorded_level, config.is_new_cluster),
             exchanging: false,
             removed: false,
             was_voter: false,
@@ -196,6 +207,8 @@ impl Core {
             store,
         };
         core.was_voter = core.votes();
+        core.follow_feature_level();
+        core.set_capabilities(std::iter::empty());
         core
     }
 
@@ -346,6 +359,7 @@ impl Core {
             PeerMessage::CallReply { call, outcome } => self.call_reply(from, call, outcome),
             PeerMessage::Ping { sent_ns } => self.send(from, PeerMessage::Pong { sent_ns }),
             PeerMessage::Pong { .. } => {}
+            PeerMessage::RaiseFeatureLevel => self.levels.request(),
             PeerMessage::Watched => self.tell_commits_at_once(from, 2 * self.config.election_ms),
             PeerMessage::Leases {
                 term,
@@ -443,6 +457,7 @@ impl Core {
         self.reads
             .expire(self.time.ms(), ms_max, unsent_ms_max, &timeout);
         self.expire_calls(ms_max);
+        self.tick_feature_level(ms_max, &timeout);
         self.promote_late_voter();
         self.propose_own();
         self.tick_leases();
@@ -494,6 +509,7 @@ impl Core {
         self.proposals.fail_all(error);
         self.reads.fail_all(error);
         self.fail_calls(error);
+        self.levels.fail_all(error);
     }
 }
 

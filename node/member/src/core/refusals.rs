@@ -55,6 +55,7 @@ impl Core {
             | HelloRefusal::NotReady
             | HelloRefusal::Unconfirmed
             | HelloRefusal::Version
+            | HelloRefusal::FeatureLevel(_)
             | HelloRefusal::Busy => return,
         };
         self.connected.remove(&by);

@@ -104,6 +104,7 @@ impl Core {
             membership_settled,
             members: Arc::clone(&self.members),
             peers: self.peers(&status),
+            versions: self.versions(),
         }
     }
 }

@@ -11,8 +11,9 @@ use crate::metrics::Metrics;
 use crate::reply::Reply;
 use quorate_base::env::Clock;
 use quorate_base::env::threads::{Thread, sleep, spawn};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, LogIndex, Persist, PersistId, SnapshotMeta, mark};
-use quorate_storage::{Error, Wal};
+use quorate_storage::{Error, FeatureLevelWriter, Wal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub enum DiskJob {
     Release(LogIndex),
     /// Known to be committed; a hint for the next start.
     Commit(EntryId),
+    /// Record this level in the identity file, so that older versions reject the directory.
+    FeatureLevel(FeatureLevelWriter, FeatureLevel),
     Stop,
 }
 
@@ -277,6 +280,7 @@ impl Owner {
                 }
                 DiskJob::Release(up_to) => self.wal.release(up_to)?,
                 DiskJob::Commit(commit) => self.wal.note_commit(commit),
+                DiskJob::FeatureLevel(writer, level) => self.with_room(|_| writer.raise(level))?,
                 DiskJob::Stop => on = false,
             }
         }

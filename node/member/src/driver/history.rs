@@ -23,6 +23,7 @@ pub struct History {
     pub local: Local,
     /// The end of the log when it was opened.
     pub log_found: LogIndex,
+    pub level_writer: storage::FeatureLevelWriter,
 }
 
 /// Gives the history up, durably: the next start finds none, and rebuilds it.

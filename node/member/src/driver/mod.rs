@@ -49,6 +49,7 @@ use crate::types::{MemberStatus, RequestError};
 use quorate_raft::mark;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Rounds of applying within a turn before the inbox is looked at again.
@@ -340,9 +341,15 @@ impl Driver {
             commit,
             release,
             peers_changed,
+            feature_level,
             repaired,
         } = self.core.take_effects();
         self.disk.persist(persist, self.core.now_ms());
+        if let Some(level) = feature_level {
+            self.shared.feature_level.store(level.0, Ordering::Relaxed);
+            let writer = self.history.level_writer.clone();
+            self.disk.push(DiskJob::FeatureLevel(writer, level));
+        }
         let is_told = std::mem::take(&mut self.peers_changed);
         if peers_changed || is_told {
             self.set_peers()?;

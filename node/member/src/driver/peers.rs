@@ -20,12 +20,16 @@ impl Driver {
         let hinted = self.hints.keys().copied();
         let ids: BTreeSet<u64> = ids.chain(hinted).collect();
         let clock_ms = self.shared.clock.monotonic_ns() / 1_000_000;
-        let since = |id| {
-            let age_ms = clock_ms.saturating_sub(self.transport.connected_since_ms(id)?);
-            Some((id, self.core.now_ms().saturating_sub(age_ms)))
-        };
-        let connected = ids.into_iter().filter_map(since).collect();
+        let (mut connected, mut capabilities) = (BTreeMap::new(), Vec::new());
+        for id in ids {
+            if let Some((since_ms, theirs)) = self.transport.connection(id) {
+                let age_ms = clock_ms.saturating_sub(since_ms);
+                connected.insert(id, self.core.now_ms().saturating_sub(age_ms));
+                capabilities.push((id, theirs));
+            }
+        }
         self.core.set_connected(connected);
+        self.core.set_capabilities(capabilities.into_iter());
     }
 
     /// Says something to every peer now and then, so that both ends notice a connection that is

@@ -9,7 +9,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::Clock;
 use quorate_kv as kv;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use tokio::sync::Notify;
 
 /// The way in, and what is shown to everybody.
@@ -19,6 +19,8 @@ pub struct Shared {
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
     pub is_watched: AtomicBool,
+    /// The feature level that peers must support.
+    pub feature_level: AtomicU32,
     /// Random, new at every start: tells our requests from those of an earlier life.
     pub boot_nonce: u64,
     pub next_request: AtomicU64,

@@ -15,12 +15,14 @@ use crate::peer::{ForwardRefusal, HelloRefusal, PeerMessage};
 use crate::transport::{Beat, IncomingSnapshot, Sink, SnapshotOffer, SnapshotTurn, TransferError};
 use quorate_base::env::Disk;
 use quorate_base::env::locks::Mutex;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use quorate_kv::{self as kv, Inadmissible};
 use quorate_raft::{MemberId, mark};
 use quorate_storage::{PeerDecision, PeerRefusal, PeersSeen};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How often it is said that a peer sends what cannot be proposed.
@@ -231,6 +233,10 @@ impl Sink for PeerSink {
                 HelloRefusal::Stale(seen)
             }
         })
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        FeatureLevel(self.shared.feature_level.load(Ordering::Relaxed))
     }
 
     fn leads(&self, peer: u64) -> bool {

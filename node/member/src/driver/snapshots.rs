@@ -216,7 +216,9 @@ impl Driver {
         let Some(exchange) = self.exchange.take() else {
             return Ok(());
         };
+        let max_level = self.core.config().capabilities.max_level;
         let mut store = opened
+            .and_then(|mut store| store.support_up_to(max_level).map(|()| store))
             .map_err(|error| Ended::Failed(format!("cannot open the state machine: {error}")))?;
         store.answer_only(self.shared.boot_nonce);
         let (before, last) = (exchange.before, exchange.meta.last);

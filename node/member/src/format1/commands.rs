@@ -39,6 +39,7 @@ pub fn members(old: &[u8]) -> Option<Members> {
         cluster_version,
         members: members.map(|member| (member.id, member)).collect(),
         removed: from.read()?,
+        ..Members::default()
     })
 }
 

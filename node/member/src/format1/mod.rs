@@ -1,6 +1,7 @@
-//! Migrates a data directory from on-disk format 1 to the current format.
+//! Migrates a data directory from on-disk format 1 to format 2.
 //!
-//! To drop the support for format 1, delete this module and its one call in `quorate-node`.
+//! To drop the support for format 1, delete this module and its one call in `quorate-node`. In
+//! `quorate-kv`, `RequestId::CONVERTED` and `RangeDeletion::KeyByKey` exist only for it.
 //!
 //! 1. The old files are read, and a complete new directory is written to `migration/`. It is read
 //!    back and compared. The old files do not change, so a crash leaves a directory of format 1.
@@ -39,9 +40,11 @@ const OLD_FILES: [&str; 4] = [WAL_DIR, HISTORY_DIR, "history.damaged", "peers"];
 pub fn migrate(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<(), LifecycleError> {
     match format::detect(&**disk) {
         Some(1) => {}
-        Some(format::CURRENT) if exists(&**disk, STAGING)? => {}
-        Some(format::CURRENT) | None => return Ok(()),
-        Some(newer) => return Err(format::mismatch(&**disk, newer).into()),
+        Some(newer) if newer > format::CURRENT => {
+            return Err(format::mismatch(&**disk, newer).into());
+        }
+        Some(_) if exists(&**disk, STAGING)? => {}
+        Some(_) | None => return Ok(()),
     }
     let _lock = Lock::take(&**disk, std::process::id())?;
     // Another process may have migrated the directory before this one had the lock.
@@ -67,7 +70,7 @@ pub fn migrate(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<(), LifecycleE
     }
     tracing::info!(
         "migrated the data directory to on-disk format {}",
-        format::CURRENT
+        format::SUPPORTED.start()
     );
     Ok(())
 }

@@ -4,6 +4,7 @@
 
 use quorate_base::codec::{Reader, u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_raft::{EntryId, HardState, LogIndex, MemberId, Membership, SnapshotMeta, Term};
 use quorate_storage::{Error, IDENTITY_FILES, Identity};
 use std::collections::BTreeSet;
@@ -96,6 +97,7 @@ fn decode_identity(file: &'static str, bytes: &[u8]) -> OldIdentity {
         stale: flags & 2 != 0,
         epoch: u64_at(bytes, 80),
         recovering: flags & 4 != 0,
+        feature_level: FeatureLevel::FIRST,
     });
     OldIdentity {
         file,

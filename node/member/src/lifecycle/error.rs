@@ -60,6 +60,7 @@ impl LifecycleError {
             Self::Storage(error) => error.is_refusal(),
             Self::Genesis(GenesisError::Storage(error)) => error.is_refusal(),
             Self::Swapped(_)
+            | Self::State(kv::Fatal::UnsupportedLevel { .. })
             | Self::SingleVoterDamaged { .. }
             | Self::SingleVoterWithoutState { .. }
             | Self::Contradiction(_) => true,

@@ -10,7 +10,7 @@ use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
 use crate::lifecycle::{Idle, Lifecycle, refuse};
 use crate::transport;
-use crate::transport::Dialer;
+use crate::transport::{ConnectError, Dialer};
 use crate::types::{AdminError, Join, RequestError};
 use quorate_kv as kv;
 use quorate_raft::MemberId;
@@ -39,8 +39,12 @@ impl Lifecycle {
         let mut epoch = self.config.epoch.max(FIRST_EPOCH);
         let fenced = self.fenced_member();
         for seed in &join.seeds {
-            let Ok((found, theirs)) = ask(std::slice::from_ref(seed), &self.dialer) else {
-                continue;
+            let (found, theirs) = match ask(std::slice::from_ref(seed), &self.dialer) {
+                Ok(answer) => answer,
+                Err(error @ ConnectError::TooOld(_)) => {
+                    return Err(AdminError::Invalid(error.to_string()));
+                }
+                Err(_) => continue,
             };
             if theirs < self.config.epoch {
                 return Err(AdminError::Invalid(format!(
@@ -98,6 +102,9 @@ impl Lifecycle {
         loop {
             for url in &others {
                 let asked = ask(std::slice::from_ref(url), &self.dialer);
+                if let Err(error @ ConnectError::TooOld(_)) = asked {
+                    return Err(LifecycleError::Failed(error.to_string()));
+                }
                 // Whoever is of an epoch that has ended knows nothing of the members of today.
                 let Some((found, epoch)) =
                     asked.ok().filter(|(_, epoch)| *epoch >= self.config.epoch)
@@ -188,9 +195,9 @@ impl Lifecycle {
     }
 }
 
-fn ask(urls: &[String], dialer: &Dialer) -> Result<(kv::Members, u64), transport::ConnectError> {
+fn ask(urls: &[String], dialer: &Dialer) -> Result<(kv::Members, u64), ConnectError> {
     let (bytes, epoch) = transport::query_membership(dialer, urls)?;
     kv::Members::decode(&bytes)
         .map(|members| (members, epoch))
-        .map_err(|error| transport::ConnectError::Protocol(error.to_string()))
+        .map_err(|error| ConnectError::Protocol(error.to_string()))
 }

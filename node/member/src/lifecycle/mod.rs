@@ -28,7 +28,7 @@ use crate::lifecycle::genesis::{GenesisError, NewMember};
 use crate::metrics::Metrics;
 use crate::peer::url::authority;
 use crate::transport::{Dialer, Transport};
-use crate::types::{AdminError, MemberStatus, MembershipView, Phase, RequestError, Role};
+use crate::types::{AdminError, MemberStatus, MembershipView, Phase, RequestError, Role, Versions};
 use quorate_base::env::Environment;
 use quorate_base::env::locks::Mutex;
 use quorate_raft::mark;
@@ -68,6 +68,10 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
         membership_settled: false,
         members: Arc::from([]),
         peers: Vec::new(),
+        versions: Versions {
+            feature_level: identity.map(|it| it.feature_level).unwrap_or_default(),
+            ..Versions::default()
+        },
     }
 }
 
@@ -86,6 +90,8 @@ pub struct Lifecycle {
     pub opened: Option<(Wal, Recovered)>,
     /// By the member that ran last.
     pub log_in_use: LogInUse,
+    /// Whether this process has bootstrapped its cluster, alone or with others.
+    pub has_created_cluster: bool,
 }
 
 /// What ended a phase without a cluster.
@@ -183,6 +189,7 @@ impl Lifecycle {
             .store(Arc::new(idle_status(&self.dir, self.config.epoch)));
         drop(seen);
         self.opened = Some(opened);
+        self.has_created_cluster = new.first_entry.is_some();
         tracing::info!(
             member = %format_args!("{:x}", new.member_id),
             cluster = %format_args!("{:x}", new.cluster.id),

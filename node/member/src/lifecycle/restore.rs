@@ -39,6 +39,7 @@ pub fn adopt_history(
         membership: Membership::clone(membership),
         membership_index: index,
     };
+    let level = store.feature_level();
     store.hand_to_new_cluster(&first, context, bump)?;
     let options = WalOptions::new(dir.directory_id(), dir.incarnation());
     let (mut wal, _) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
@@ -50,5 +51,6 @@ pub fn adopt_history(
     wal.save_base(&first)?;
     wal.sync()?;
     let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
-    Ok(write_identity(dir, &mut seen, new)?)
+    write_identity(dir, &mut seen, new)?;
+    Ok(dir.feature_level_writer().raise(level)?)
 }

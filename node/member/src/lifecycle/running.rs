@@ -19,6 +19,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use quorate_base::env::Environment;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, spawn};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::{self as storage, DataDir, PeersSeen};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -41,11 +42,15 @@ impl Running {
     pub fn start(
         config: &NodeConfig,
         mut env: Environment,
-        peers: PeerPort,
+        mut peers: PeerPort,
         metrics: Arc<Metrics>,
     ) -> Result<Self, LifecycleError> {
         let pid = std::process::id();
-        let (dir, _) = DataDir::open(Arc::clone(&env.disk), &mut *env.rng, pid)?;
+        let max_level = &mut peers.dialer.capabilities.max_level;
+        if let Some(limit) = config.max_feature_level {
+            *max_level = FeatureLevel(limit).clamp(FeatureLevel::FIRST, *max_level);
+        }
+        let (dir, _) = DataDir::open_up_to(*max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
         let is_member = dir.identity().is_some();
         let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), is_member)?;
         let seen = Arc::new(Mutex::new(seen));
@@ -56,6 +61,7 @@ impl Running {
             boot_nonce: dir.boot_nonce(),
             applied: Notify::new(),
             is_watched: false.into(),
+            feature_level: FeatureLevel::FIRST.0.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),
@@ -84,6 +90,7 @@ impl Running {
             seen,
             opened: None,
             log_in_use: LogInUse::default(),
+            has_created_cluster: false,
         };
         let thread = spawn("member", move || {
             let result = life.run();

@@ -17,6 +17,7 @@ use quorate_raft::{Config, Node};
 use quorate_storage::Identity;
 use quorate_storage::space::catchup_bytes_max;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 const APPEND_BYTES_MAX: usize = 1 << 20;
 const INFLIGHT_APPENDS_MAX: usize = 256;
@@ -44,6 +45,9 @@ impl Lifecycle {
             self.dir.end_recovery()?;
         }
         store.answer_only(self.shared.boot_nonce);
+        store.support_up_to(self.dialer.capabilities.max_level)?;
+        let level = identity.feature_level.max(store.feature_level());
+        self.shared.feature_level.store(level.0, Ordering::Relaxed);
         let ours = &self.config.advertise_peer_urls;
         check_addresses(identity.member_id.0, ours, &store.reader().members())?;
         let last = restored.entries.last().map(|entry| entry.id.index);
@@ -63,6 +67,7 @@ impl Lifecycle {
             options,
             local: self.local(&identity),
             log_found,
+            level_writer: self.dir.feature_level_writer(),
         };
         let transport = Arc::clone(&self.transport);
         let mut driver = Driver::new(core, disk, transport, shared, metrics, history);
@@ -120,6 +125,10 @@ impl Lifecycle {
             max_learners: self.config.max_learners,
             strict_reconfig_check: self.config.strict_reconfig_check,
             comparison: self.config.comparison,
+            capabilities: self.dialer.capabilities.clone(),
+            recorded_level: identity.feature_level,
+            is_new_cluster: self.has_created_cluster,
+            rollback_window_ms: self.config.rollback_window_ms,
         }
     }
 

@@ -3,6 +3,7 @@
 //! Must not know: bytes, sockets.
 
 use quorate_base::caller::Caller;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::PeerStart;
 use quorate_raft::{Envelope, LogIndex, Term};
 use std::sync::Arc;
@@ -26,8 +27,10 @@ pub enum HelloRefusal {
     Removed,
     /// This node belongs to no cluster yet, or is stopping.
     NotReady,
-    /// The caller uses a different version of the peer protocol.
+    /// The receiver does not speak the caller's peer protocol. The caller may try an older one.
     Version,
+    /// The cluster is at this feature level, which the caller does not support.
+    FeatureLevel(FeatureLevel),
     /// Not now: another snapshot is arriving, or the disk does not take what must be remembered of
     /// the caller.
     Busy,
@@ -205,6 +208,9 @@ pub(crate) enum PeerMessage {
     },
     /// To the leader, with each ping: clients watch here.
     Watched,
+    /// Asks the leader to raise the feature level without waiting for the rollback window. It
+    /// needs protocol 5.
+    RaiseFeatureLevel,
 }
 
 impl PeerMessage {
@@ -212,7 +218,10 @@ impl PeerMessage {
     /// It is never kept for a later connection, and who sends it is told when it has not left.
     pub const fn is_sent_once(&self) -> bool {
         match self {
-            Self::Forward { .. } | Self::Call { .. } | Self::Leases { .. } => true,
+            Self::Forward { .. }
+            | Self::Call { .. }
+            | Self::Leases { .. }
+            | Self::RaiseFeatureLevel => true,
             Self::Raft(_)
             | Self::ForwardRefused { .. }
             | Self::CallReply { .. }

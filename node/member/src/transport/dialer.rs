@@ -7,11 +7,12 @@ use super::frame::{FrameError, FrameReader};
 use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
 use super::stream::{PeerStream, failure_within};
 use super::{Local, message};
-use crate::peer::HelloRefusal;
+use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MIN};
 use crate::tls::Port;
 use quorate_api::tls::HandshakeFailure;
 use quorate_base::env::real::RealNetwork;
 use quorate_base::env::{Network, Socket};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -47,6 +48,8 @@ pub struct Dialer {
     pub network: Arc<dyn Network>,
     /// TLS in both directions; `None`: plaintext in both.
     pub tls: Option<Arc<Port>>,
+    /// The versions that this member offers, to the peers that it dials and to those that call it.
+    pub capabilities: Capabilities,
 }
 
 /// The reason why an outgoing peer connection could not be established.
@@ -67,9 +70,37 @@ pub enum ConnectError {
     /// The peer rejected this member's [`Hello`].
     #[error("refused by the peer: {0:?}")]
     Refused(HelloRefusal),
+    /// The peer does not support the feature level of the cluster.
+    #[error(
+        "the peer runs version {} and supports feature levels up to {}, but the cluster is at \
+         level {level}. Upgrade that member",
+        peer.version,
+        peer.max_level
+    )]
+    PeerTooOld {
+        /// The capabilities of the peer.
+        peer: Capabilities,
+        /// The level of the cluster.
+        level: FeatureLevel,
+    },
+    /// This member does not support the feature level of the cluster.
+    #[error(
+        "the cluster is at feature level {0}, which this member does not support. Use a version \
+         that supports it, and do not set --max-feature-level below it"
+    )]
+    TooOld(FeatureLevel),
     /// We say no to the peer that answered.
     #[error("the peer is refused: {0:?}")]
     RefusedHere(HelloRefusal),
+}
+
+impl From<HelloRefusal> for ConnectError {
+    fn from(refusal: HelloRefusal) -> Self {
+        match refusal {
+            HelloRefusal::FeatureLevel(level) => Self::TooOld(level),
+            other => Self::Refused(other),
+        }
+    }
 }
 
 impl From<FrameError> for ConnectError {
@@ -92,7 +123,42 @@ impl Dialer {
         Self {
             network: Arc::new(RealNetwork),
             tls,
+            capabilities: Capabilities::latest(),
         }
+    }
+
+    /// Dials a peer and exchanges hellos in the latest protocol that both speak.
+    pub(super) fn open(
+        &self,
+        urls: &[String],
+        caller: Option<IpAddr>,
+        hello: &Hello,
+    ) -> Result<(PeerStream, HelloReply), ConnectError> {
+        self.negotiate(|capabilities| {
+            let stream = self.dial(urls, caller)?;
+            let reply = handshake(
+                &stream,
+                &Hello {
+                    capabilities,
+                    ..hello.clone()
+                },
+            )?;
+            Ok((stream, reply))
+        })
+    }
+
+    /// Tries each protocol, the latest first. A peer closes the connection when it rejects one.
+    fn negotiate<T>(
+        &self,
+        attempt: impl Fn(Capabilities) -> Result<T, ConnectError>,
+    ) -> Result<T, ConnectError> {
+        for protocol in (PROTOCOL_MIN..=self.capabilities.protocol).rev() {
+            match attempt(self.capabilities.speaking(protocol)) {
+                Err(ConnectError::Refused(HelloRefusal::Version)) => {}
+                result => return result,
+            }
+        }
+        Err(ConnectError::Refused(HelloRefusal::Version))
     }
 
     /// Dials the first place that answers, and begins TLS where the peer port has it. `caller`:
@@ -156,8 +222,8 @@ pub(crate) fn connect_snapshot(
     peer: u64,
     urls: &[String],
 ) -> Result<PeerStream, ConnectError> {
-    let stream = local.dialer.dial(urls, None)?;
-    let reply = handshake(&stream, &local.hello(peer, Purpose::Snapshot))?;
+    let hello = local.hello(peer, Purpose::Snapshot);
+    let (stream, reply) = local.dialer.open(urls, None, &hello)?;
     if reply.member != peer {
         return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
     }
@@ -170,6 +236,14 @@ pub(crate) fn query_membership(
     dialer: &Dialer,
     urls: &[String],
 ) -> Result<(Vec<u8>, u64), ConnectError> {
+    dialer.negotiate(|capabilities| query(dialer, urls, capabilities))
+}
+
+fn query(
+    dialer: &Dialer,
+    urls: &[String],
+    capabilities: Capabilities,
+) -> Result<(Vec<u8>, u64), ConnectError> {
     let question = Hello {
         cluster_uuid: [0; 16],
         epoch: 0,
@@ -179,6 +253,7 @@ pub(crate) fn query_membership(
         seen: None,
         purpose: Purpose::Query,
         peer_urls: Vec::new(),
+        capabilities,
     };
     let stream = dialer.dial(urls, None)?;
     let mut bytes = Vec::new();
@@ -192,7 +267,7 @@ pub(crate) fn query_membership(
     let reply = HelloReply::decode(reader.next_frame()?);
     let reply = reply.map_err(|error| protocol(error.to_string()))?;
     if let Some(refusal) = reply.refusal {
-        return Err(ConnectError::Refused(refusal));
+        return Err(refusal.into());
     }
     match reader.next_frame()? {
         [message::number::MEMBERSHIP, encoded @ ..] => Ok((encoded.to_vec(), reply.epoch)),
@@ -211,7 +286,7 @@ pub(super) fn expect_silence(socket: &dyn Socket) -> io::Result<()> {
     socket.set_silence_max(SNAPSHOT_SILENCE_MAX)
 }
 
-pub(super) fn handshake(stream: &PeerStream, hello: &Hello) -> Result<HelloReply, ConnectError> {
+fn handshake(stream: &PeerStream, hello: &Hello) -> Result<HelloReply, ConnectError> {
     let mut bytes = Vec::new();
     hello.put(&mut bytes);
     let socket = stream.socket();
@@ -240,6 +315,6 @@ pub(super) fn handshake(stream: &PeerStream, hello: &Hello) -> Result<HelloReply
         HelloReply::decode(answer).map_err(|error| ConnectError::Protocol(error.to_string()))?;
     match reply.refusal {
         None => Ok(reply),
-        Some(refusal) => Err(ConnectError::Refused(refusal)),
+        Some(refusal) => Err(refusal.into()),
     }
 }

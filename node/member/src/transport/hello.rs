@@ -5,12 +5,12 @@
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::message::number;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
-use crate::peer::HelloRefusal;
+use crate::peer::{Capabilities, HelloRefusal, PROTOCOL_MAX, PROTOCOL_MIN};
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_base::incarnation::{PeerIncarnation, PeerStart};
 
-/// Raised when frames change their meaning; both sides must agree.
-pub(crate) const PROTOCOL_VERSION: u32 = 4;
+/// The longest version string that a peer may send.
+const VERSION_BYTES_MAX: usize = 64;
 
 /// Longest hello: as many URLs as there may be, each as long as it may be, and the rest.
 pub(super) const HELLO_BYTES_MAX: usize = (URLS_MAX + 1) * (URL_BYTES_MAX + 4);
@@ -65,6 +65,8 @@ pub struct Hello {
     /// Where the caller is reached: a member that has not yet applied the caller's addition can
     /// answer it all the same (C15).
     pub peer_urls: Vec<String>,
+    /// The caller's capabilities, with the protocol that it proposes for this connection.
+    pub capabilities: Capabilities,
 }
 
 /// The response to a [`Hello`], which accepts or rejects the connection.
@@ -78,19 +80,17 @@ pub struct HelloReply {
     pub epoch: u64,
     /// Which life of which data directory answers; told to nobody who is refused.
     pub life: Option<PeerIncarnation>,
+    /// The receiver's capabilities, with the protocol that the caller has proposed.
+    pub capabilities: Capabilities,
 }
 
 codec! {
-    struct Hello { cluster_uuid, epoch, from, to, life, seen, purpose, peer_urls }
-
     enum Purpose {
         1 = Messages,
         2 = Snapshot,
         3 = Query,
         4 = Confirm,
     }
-
-    struct HelloReply { refusal, member, epoch, life }
 
     enum HelloRefusal {
         1 = OtherCluster,
@@ -103,6 +103,7 @@ codec! {
         8 = OtherEpoch,
         9 = OtherDirectory,
         10 = Unconfirmed,
+        11 = FeatureLevel(level),
     }
 }
 
@@ -112,12 +113,20 @@ impl Hello {
         put_frame(out, |to| {
             to.push(number::HELLO);
             MAGIC.write(to);
-            PROTOCOL_VERSION.write(to);
-            self.write(to);
+            self.capabilities.protocol.write(to);
+            self.cluster_uuid.write(to);
+            self.epoch.write(to);
+            self.from.write(to);
+            self.to.write(to);
+            self.life.write(to);
+            self.seen.write(to);
+            self.purpose.write(to);
+            self.peer_urls.write(to);
+            write_capabilities(&self.capabilities, to);
         });
     }
 
-    /// Reads the first frame of a connection. `Ok(None)`: another protocol version.
+    /// Reads the first frame of a connection. Returns `None` for an unknown protocol.
     pub fn decode(frame: &[u8]) -> Result<Option<Self>, DecodeError> {
         let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
         from.format("first frame", number::HELLO)?;
@@ -128,12 +137,60 @@ impl Hello {
                 at: 1,
             });
         }
-        if from.read::<u32>()? != PROTOCOL_VERSION {
+        let protocol = from.read()?;
+        if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
             return Ok(None);
         }
-        let hello: Self = from.read_all()?;
+        let hello = Self {
+            cluster_uuid: from.read()?,
+            epoch: from.read()?,
+            from: from.read()?,
+            to: from.read()?,
+            life: from.read()?,
+            seen: from.read()?,
+            purpose: from.read()?,
+            peer_urls: from.read()?,
+            capabilities: read_capabilities(from)?,
+        };
         check_urls(&hello.peer_urls)?;
+        if hello.capabilities.protocol != protocol {
+            return Err(malformed("protocol of a hello"));
+        }
         Ok(Some(hello))
+    }
+}
+
+/// From protocol 5 on, a hello and its reply end with the sender's capabilities.
+fn write_capabilities(capabilities: &Capabilities, to: &mut Vec<u8>) {
+    if capabilities.protocol > PROTOCOL_MIN {
+        capabilities.protocol.write(to);
+        capabilities.version.write(to);
+        capabilities.max_level.write(to);
+    }
+}
+
+fn read_capabilities(mut from: Reader<'_>) -> Result<Capabilities, DecodeError> {
+    if from.rest().is_empty() {
+        return Ok(Capabilities::of_protocol_4());
+    }
+    let capabilities = Capabilities {
+        protocol: from.read()?,
+        version: from.read()?,
+        max_level: from.read_all()?,
+    };
+    // The version appears in logs and tables.
+    let version = capabilities.version.as_bytes();
+    if version.len() > VERSION_BYTES_MAX || !version.iter().all(u8::is_ascii_graphic) {
+        return Err(malformed("version of a peer"));
+    }
+    Ok(capabilities)
+}
+
+const fn malformed(what: &'static str) -> DecodeError {
+    DecodeError::Unknown {
+        what,
+        number: 0,
+        at: 0,
     }
 }
 
@@ -152,7 +209,11 @@ impl HelloReply {
     pub fn put(&self, out: &mut Vec<u8>) {
         put_frame(out, |to| {
             to.push(number::HELLO_REPLY);
-            self.write(to);
+            self.refusal.write(to);
+            self.member.write(to);
+            self.epoch.write(to);
+            self.life.write(to);
+            write_capabilities(&self.capabilities, to);
         });
     }
 
@@ -160,6 +221,12 @@ impl HelloReply {
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
         from.format("answer to a hello", number::HELLO_REPLY)?;
-        from.read_all()
+        Ok(Self {
+            refusal: from.read()?,
+            member: from.read()?,
+            epoch: from.read()?,
+            life: from.read()?,
+            capabilities: read_capabilities(from)?,
+        })
     }
 }

@@ -7,7 +7,7 @@
 //! for one (C15).
 //! Must not know: what was seen of a member before.
 
-use super::dialer::{handshake, query_membership};
+use super::dialer::query_membership;
 use super::hello::{Hello, Purpose};
 use super::{Links, Local, Sink};
 
@@ -16,16 +16,13 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
     let Some(urls) = known_urls(local, links, sink, hello.from) else {
         return false;
     };
-    // Only where the member is known to be, never where the call came from.
-    let Ok(stream) = local.dialer.dial(&urls, None) else {
-        return false;
-    };
     let question = Hello {
         life: hello.life,
         ..local.hello(hello.from, Purpose::Confirm)
     };
-    let answer = handshake(&stream, &question);
-    answer.is_ok_and(|answer| answer.member == hello.from)
+    // Only where the member is known to be, never where the call came from.
+    let answer = local.dialer.open(&urls, None, &question);
+    answer.is_ok_and(|(_, answer)| answer.member == hello.from)
 }
 
 /// Where `member` is reached, as far as this member or those that it knows can tell.

@@ -9,7 +9,7 @@ use crate::peer::{
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 to 21 are in [`PeerMessage`]'s,
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 22 are in [`PeerMessage`]'s,
 /// 11 to 15 in those of `SnapshotMessage`.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
@@ -32,6 +32,7 @@ codec! {
         19 = Compare { index, digest },
         20 = Compared { is_equal },
         21 = Watched,
+        22 = RaiseFeatureLevel,
     }
 
     enum ForwardRefusal {

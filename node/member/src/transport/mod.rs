@@ -7,7 +7,8 @@
 //! else. Nothing here ever blocks the member.
 //! Must not know: Raft's rules, storage, who leads.
 
-use crate::peer::{HelloRefusal, PeerMessage};
+use crate::peer::{Capabilities, HelloRefusal, PeerMessage};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::{OwnIncarnation, PeerIncarnation, PeerStart};
 mod address;
 mod dialer;
@@ -83,6 +84,7 @@ impl Local {
             seen: None,
             purpose,
             peer_urls: self.peer_urls.clone(),
+            capabilities: self.dialer.capabilities.clone(),
         }
     }
 }
@@ -105,6 +107,8 @@ pub(crate) trait Sink: Send + Sync {
         life: PeerIncarnation,
         known: bool,
     ) -> Result<(), HelloRefusal>;
+    /// Returns the feature level that every peer must support.
+    fn feature_level(&self) -> FeatureLevel;
     fn seen(&self, peer: u64) -> Option<PeerStart>;
     /// Whether a peer leads, as far as is known here.
     fn leads(&self, peer: u64) -> bool;
@@ -199,10 +203,11 @@ impl Transport {
         }
     }
 
-    /// When the outgoing connection to `peer` was established, ms of the process clock.
-    pub fn connected_since_ms(&self, peer: u64) -> Option<u64> {
-        let links = self.links.lock();
-        links.get(&peer).and_then(|link| link.connected_since_ms())
+    /// Returns when the outgoing connection to `peer` was established, in ms of the process clock,
+    /// and the capabilities that the peer sent on it. Returns `None` without a connection.
+    pub fn connection(&self, peer: u64) -> Option<(u64, Capabilities)> {
+        let link = self.links.lock().get(&peer).cloned();
+        link?.connection()
     }
 
     /// Closes what a peer has opened here: it was removed.

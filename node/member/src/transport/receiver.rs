@@ -12,7 +12,7 @@ use super::stream::PeerStream;
 use super::turn::SnapshotTurn;
 use super::{Links, Local, PeerPort, Sink, introduction, transfer};
 use crate::metrics::PeerMetrics;
-use crate::peer::{HelloRefusal, PeerMessage};
+use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage};
 use crate::tls::Side;
 use arc_swap::ArcSwapOption;
 use quorate_api::tls::HandshakeFailure;
@@ -234,7 +234,13 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener) {
 fn report(shared: &Shared, from: SocketAddr, reason: &Closed) {
     match (reason, &shared.dialer.tls) {
         (Closed::Frame(FrameError::Closed) | Closed::Stopping, _) => {}
-        (Closed::Refused(HelloRefusal::NotReady), _) => {
+        // The caller reports these, or tries an older protocol.
+        (
+            Closed::Refused(
+                HelloRefusal::NotReady | HelloRefusal::Version | HelloRefusal::FeatureLevel(_),
+            ),
+            _,
+        ) => {
             tracing::debug!(%from, %reason, "peer connection closed");
         }
         (Closed::Tls(failure), Some(port)) => port.failed(Side::Accept, &from, failure),
@@ -272,22 +278,13 @@ fn serve(
     reader.limit(HELLO_BYTES_MAX);
     let began_ms = shared.sink.now_ms();
     await_frame(shared, &mut reader, Some(began_ms), HELLO_MS_MAX)?;
+    let ours = &shared.dialer.capabilities;
     let hello = Hello::decode(reader.next_frame()?)?;
+    let hello = hello.filter(|hello| hello.capabilities.protocol <= ours.protocol);
     let local = shared.who.load_full();
     let (refusal, turn) = admit(shared, local.as_deref(), hello.as_ref());
     let mut bytes = Vec::new();
-    let admitted = hello.as_ref().filter(|_| refusal.is_none());
-    let admitted = admitted.filter(|hello| hello.purpose.is_a_members());
-    let reply = HelloReply {
-        refusal,
-        member: local.as_ref().map_or(0, |local| local.member),
-        epoch: local.as_ref().map_or(0, |local| local.epoch),
-        life: local
-            .as_ref()
-            .zip(admitted)
-            .map(|(local, hello)| local.life.told_to(hello.from)),
-    };
-    reply.put(&mut bytes);
+    reply(shared, local.as_deref(), hello.as_ref(), refusal).put(&mut bytes);
     let mut writer = &stream;
     writer.write_all(&bytes)?;
     let (hello, local) = match (refusal, hello, local) {
@@ -330,6 +327,24 @@ fn serve(
             socket.set_read_timeout(FRAME_LOOK)?;
             receive(shared, &local, hello.from, &mut reader)
         }
+    }
+}
+
+fn reply(
+    shared: &Shared,
+    local: Option<&Local>,
+    hello: Option<&Hello>,
+    refusal: Option<HelloRefusal>,
+) -> HelloReply {
+    let admitted = hello.filter(|hello| refusal.is_none() && hello.purpose.is_a_members());
+    // Every caller can read a reply in the oldest protocol.
+    let protocol = hello.map_or(PROTOCOL_MIN, |hello| hello.capabilities.protocol);
+    HelloReply {
+        refusal,
+        member: local.map_or(0, |local| local.member),
+        epoch: local.map_or(0, |local| local.epoch),
+        life: (local.zip(admitted)).map(|(local, hello)| local.life.told_to(hello.from)),
+        capabilities: shared.dialer.capabilities.speaking(protocol),
     }
 }
 
@@ -427,7 +442,8 @@ fn admit(
     hello: Option<&Hello>,
 ) -> (Option<HelloRefusal>, Option<SnapshotTurn>) {
     let brings_snapshot = hello.is_some_and(|hello| hello.purpose == Purpose::Snapshot);
-    match refusal(shared, local, hello) {
+    let refusal = refusal(shared, local, hello);
+    match refusal.or_else(|| level_refusal(shared, hello?)) {
         None if brings_snapshot => match SnapshotTurn::take(&shared.receiving) {
             Some(turn) => (None, Some(turn)),
             None => {
@@ -436,6 +452,18 @@ fn admit(
             }
         },
         refusal => (refusal, None),
+    }
+}
+
+/// Rejects a caller that could not apply the log or open a snapshot of this cluster.
+fn level_refusal(shared: &Shared, hello: &Hello) -> Option<HelloRefusal> {
+    let (caller, level) = (&hello.capabilities, shared.sink.feature_level());
+    if caller.max_level >= level || hello.purpose == Purpose::Confirm {
+        None
+    } else if caller.protocol == PROTOCOL_MIN {
+        Some(HelloRefusal::Version)
+    } else {
+        Some(HelloRefusal::FeatureLevel(level))
     }
 }
 

@@ -6,12 +6,12 @@
 //! With TLS everything goes through the backlog: the link's own thread encrypts.
 //! Assumes that a chunk holds whole frames. Must not know: what the frames say.
 
-use super::dialer::{ConnectError, handshake};
+use super::dialer::ConnectError;
 use super::hello::{Hello, Purpose};
 use super::stream::PeerStream;
 use super::{Local, Sink};
 use crate::metrics::PeerMetrics;
-use crate::peer::HelloRefusal;
+use crate::peer::{Capabilities, HelloRefusal};
 use crate::tls::Side;
 use quorate_base::env::Socket;
 use quorate_base::env::locks::{Condvar, Mutex};
@@ -21,7 +21,6 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::net::{IpAddr, Shutdown};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Bytes that wait for a slow connection.
@@ -41,6 +40,8 @@ struct State {
     urls: Vec<String>,
     stream: Option<Arc<dyn Socket>>,
     life: Option<PeerIncarnation>,
+    /// When `stream` was established, in ms, and the capabilities of the process at its other end.
+    connection: Option<(u64, Capabilities)>,
     /// Where the peer has called from and in which life, until that has been tried.
     caller: Option<(IpAddr, PeerIncarnation)>,
     /// Bytes must be encrypted, which the link's thread does.
@@ -59,8 +60,6 @@ pub(super) struct Link {
     counters: PeerMetrics,
     state: Mutex<State>,
     wake: Condvar,
-    connected: AtomicBool,
-    since_ms: AtomicU64,
 }
 
 /// The outcome of an attempt to send to a peer. It never confirms delivery.
@@ -83,6 +82,7 @@ impl Link {
             urls,
             stream: None,
             life: None,
+            connection: None,
             caller: None,
             secure: false,
             backlog: VecDeque::new(),
@@ -98,17 +98,13 @@ impl Link {
             sink,
             state: Mutex::new(state),
             wake: Condvar::new(),
-            connected: AtomicBool::new(false),
-            since_ms: AtomicU64::new(0),
         });
         let thread = Arc::clone(&link);
         spawn(&format!("peer-{peer:x}"), move || thread.run()).map(|_| link)
     }
 
-    pub(super) fn connected_since_ms(&self) -> Option<u64> {
-        self.connected
-            .load(Ordering::Acquire)
-            .then(|| self.since_ms.load(Ordering::Acquire))
+    pub(super) fn connection(&self) -> Option<(u64, Capabilities)> {
+        self.state.lock().connection.clone()
     }
 
     pub(super) fn urls(&self) -> Vec<String> {
@@ -197,7 +193,7 @@ impl Link {
         state.backlog.clear();
         state.backlog_bytes = 0;
         state.writing = false;
-        self.connected.store(false, Ordering::Release);
+        state.connection = None;
         self.wake.notify_one();
     }
 
@@ -206,12 +202,17 @@ impl Link {
         let mut complained = None;
         while let Some((urls, caller)) = self.target() {
             match self.connect(&urls, caller) {
-                Ok((stream, life)) => {
-                    tracing::info!(peer = %format_args!("{:x}", self.peer), "connected to peer");
+                Ok((stream, life, capabilities)) => {
+                    tracing::info!(
+                        peer = %format_args!("{:x}", self.peer),
+                        version = %capabilities.version,
+                        protocol = capabilities.protocol,
+                        "connected to peer"
+                    );
                     backoff = BACKOFF_MIN;
                     complained = None;
                     self.counters.active.set(1);
-                    self.serve(&stream, life);
+                    self.serve(&stream, life, capabilities);
                     self.counters.active.set(0);
                     self.counters.disconnected.inc();
                 }
@@ -252,15 +253,18 @@ impl Link {
         &self,
         urls: &[String],
         caller: Option<IpAddr>,
-    ) -> Result<(PeerStream, PeerIncarnation), ConnectError> {
-        let stream = self.local.dialer.dial(urls, caller)?;
+    ) -> Result<(PeerStream, PeerIncarnation, Capabilities), ConnectError> {
         let hello = Hello {
             seen: self.sink.seen(self.peer),
             ..self.local.hello(self.peer, Purpose::Messages)
         };
-        let reply = handshake(&stream, &hello)?;
+        let (stream, reply) = self.local.dialer.open(urls, caller, &hello)?;
         if reply.member != self.peer {
             return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
+        }
+        let (peer, level) = (reply.capabilities, self.sink.feature_level());
+        if peer.max_level < level {
+            return Err(ConnectError::PeerTooOld { peer, level });
         }
         let life = reply.life.ok_or(ConnectError::Protocol(
             "it accepts us and does not say which life of the member it is".to_owned(),
@@ -272,11 +276,11 @@ impl Link {
             .socket()
             .set_write_timeout(WRITE_TIMEOUT)
             .map_err(ConnectError::Io)?;
-        Ok((stream, life))
+        Ok((stream, life, peer))
     }
 
     /// Writes the backlog whenever there is one, until the connection is lost.
-    fn serve(&self, stream: &PeerStream, life: PeerIncarnation) {
+    fn serve(&self, stream: &PeerStream, life: PeerIncarnation, capabilities: Capabilities) {
         let mut state = self.state.lock();
         let called_since = state.caller.is_some_and(|(_, called)| called != life);
         if state.closed || called_since {
@@ -285,10 +289,9 @@ impl Link {
         }
         state.stream = Some(stream.shared_socket());
         state.life = Some(life);
+        state.connection = Some((self.sink.now_ms(), capabilities));
         state.caller = None;
         state.secure = stream.is_secure();
-        self.since_ms.store(self.sink.now_ms(), Ordering::Release);
-        self.connected.store(true, Ordering::Release);
         loop {
             if state.backlog.is_empty() {
                 state.writing = false;

@@ -1,11 +1,13 @@
 //! The peer protocol between two nodes on loopback.
 
 use crate::peer::{HelloRefusal, PeerMessage};
+use quorate_base::feature_level::FeatureLevel;
 mod callers;
 mod codec;
 mod limits;
 mod secure;
 mod strangers;
+mod versions;
 
 use super::*;
 use crate::metrics::Metrics;
@@ -35,6 +37,7 @@ struct Recorded {
     delivered: Vec<(u64, PeerMessage)>,
     refusals: Vec<(u64, HelloRefusal)>,
     stale: Option<u64>,
+    feature_level: FeatureLevel,
     arriving: Option<(u64, SnapshotTurn)>,
     /// Set: the life of each peer that was met.
     met: Option<BTreeMap<u64, PeerIncarnation>>,
@@ -99,6 +102,10 @@ impl Sink for Recorder {
         }
     }
 
+    fn feature_level(&self) -> FeatureLevel {
+        self.state.lock().feature_level
+    }
+
     fn leads(&self, _: u64) -> bool {
         false
     }
@@ -150,6 +157,7 @@ struct Peer {
     recorder: Arc<Recorder>,
     address: SocketAddr,
     tls: Option<Arc<crate::tls::Port>>,
+    dialer: Dialer,
 }
 
 impl Peer {
@@ -158,13 +166,21 @@ impl Peer {
     }
 
     fn start_with(tls: Option<Arc<crate::tls::Port>>) -> Self {
+        Self::start_as(Capabilities::latest(), tls)
+    }
+
+    fn start_as(capabilities: Capabilities, tls: Option<Arc<crate::tls::Port>>) -> Self {
+        let dialer = Dialer {
+            capabilities,
+            ..Dialer::real(tls.clone())
+        };
         let listener = RealNetwork.listen(([127, 0, 0, 1], 0).into()).unwrap();
         let address = listener.local_addr().unwrap();
         let recorder = Arc::new(Recorder::default());
         let sink: Arc<dyn Sink> = recorder.clone();
         let port = PeerPort {
             listeners: vec![listener],
-            dialer: Dialer::real(tls.clone()),
+            dialer: dialer.clone(),
         };
         let transport = Transport::start(port, sink).unwrap();
         Self {
@@ -172,6 +188,7 @@ impl Peer {
             recorder,
             address,
             tls,
+            dialer,
         }
     }
 
@@ -201,7 +218,7 @@ impl Peer {
             life: OwnIncarnation::new([1; 16], 1, boot_nonce),
             peer_urls: vec![self.url()],
             seeds: Vec::new(),
-            dialer: Dialer::real(self.tls.clone()),
+            dialer: self.dialer.clone(),
         }
     }
 
@@ -259,7 +276,7 @@ fn messages_said_before_the_connection_arrive_once_it_stands() {
         .wait_for("delivery", |seen| seen.delivered.len() == 2);
     let expected = [1, 2].map(|sent_ns| (1, PeerMessage::Ping { sent_ns }));
     assert_eq!(b.recorder.state.lock().delivered, expected);
-    assert!(a.transport.connected_since_ms(2).is_some());
+    assert!(a.transport.connection(2).is_some());
 }
 
 #[test]

@@ -253,6 +253,7 @@ fn refused(error: AdminError) -> Result<pb::Refused, tonic::Status> {
         | AdminError::NotLeader
         | AdminError::TransferTimeout
         | AdminError::AlreadyJoined { .. }
+        | AdminError::FeatureLevel(_)
         | AdminError::Invalid(_) => return Err(call_error(error)),
     };
     Ok(pb::Refused {
@@ -310,6 +311,7 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
         last_log_index: member.last,
         commit: member.commit,
         applied: member.applied,
+        feature_level: member.versions.feature_level.0,
         room: Some(room(&service.standing())),
     }
 }
@@ -349,11 +351,7 @@ fn membership(admin: &AdminService, view: &MembershipView) -> pb::MembershipResp
         } else {
             pb::Role::Voter
         };
-        let version = if member.id == own.member_id {
-            env!("CARGO_PKG_VERSION")
-        } else {
-            ""
-        };
+        let version = own.versions.members.get(&member.id);
         pb::Member {
             id: member.id,
             name: member.name.clone(),
@@ -363,7 +361,7 @@ fn membership(admin: &AdminService, view: &MembershipView) -> pb::MembershipResp
             matched: health.matched,
             last_contact_ms: health.last_contact_ms,
             applied: health.applied,
-            version: version.to_owned(),
+            version: version.map(|it| it.version.to_string()).unwrap_or_default(),
             db_size_bytes: i64::try_from(health.db_size_bytes).unwrap_or(i64::MAX),
             healthy: health.healthy,
         }

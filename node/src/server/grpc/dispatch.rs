@@ -80,6 +80,10 @@ pub async fn answer(
         | Rpc::MoveLeader
         | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
         Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
+        Rpc::Versions => Box::pin(super::upgrade::versions(call, message)).await,
+        Rpc::RaiseFeatureLevel => {
+            Box::pin(super::upgrade::raise_feature_level(call, message)).await
+        }
         Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),

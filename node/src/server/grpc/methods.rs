@@ -47,6 +47,8 @@ pub enum Rpc {
     Resign,
     RevisionAt,
     Changes,
+    Versions,
+    RaiseFeatureLevel,
     Inspect(InspectRpc),
     HealthCheck,
     HealthWatch,
@@ -186,6 +188,10 @@ const METHODS: &[Row] = rows! {
         Rights: Unary Inspect(Rights) "/inspect/rights";
         Overview: Unary Inspect(Overview) "/inspect/overview";
         SlowRequests: Unary Inspect(SlowRequests) "/inspect/slow";
+    }
+    "quorate.upgrade.v1.Upgrade" {
+        Versions: Unary Versions "/upgrade/versions";
+        RaiseFeatureLevel: Unary RaiseFeatureLevel "/upgrade/raise";
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";

@@ -18,6 +18,7 @@ pub mod reflection;
 pub mod spans;
 pub mod streams;
 pub mod txn_wire;
+mod upgrade;
 pub mod watch_wire;
 
 use crate::server::conn::connection::Connection;

@@ -40,6 +40,9 @@ pub fn version(context: &Context) -> Response<Bytes> {
 struct StatusJson<'a> {
     name: &'a str,
     version: &'static str,
+    feature_level: u32,
+    /// Absent unless every member supports a higher level.
+    feature_level_rises_in_seconds: Option<u64>,
     phase: &'static str,
     role: &'static str,
     cluster_id: String,
@@ -78,6 +81,9 @@ struct MemberJson<'a> {
     leader: bool,
     peer_urls: &'a [String],
     client_urls: &'a [String],
+    /// Absent until this member has connected to the other one, as is the next.
+    version: Option<&'a str>,
+    max_feature_level: Option<u32>,
     /// Known on the leader only, as are the next two.
     matched_index: Option<u64>,
     last_contact_ms: Option<u128>,
@@ -93,6 +99,8 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
     let body = StatusJson {
         name: &context.config.name,
         version: env!("CARGO_PKG_VERSION"),
+        feature_level: member.versions.feature_level.0,
+        feature_level_rises_in_seconds: member.versions.rises_in_s,
         phase: member.phase.as_str(),
         role: member.role.as_str(),
         cluster_id: format!("{:x}", member.cluster_id),
@@ -129,9 +137,12 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
     reply::json(StatusCode::OK, &body)
 }
 
-fn member_json<'a>(own: &MemberStatus, member: &'a Member) -> MemberJson<'a> {
+fn member_json<'a>(own: &'a MemberStatus, member: &'a Member) -> MemberJson<'a> {
     let peer = own.peers.iter().find(|peer| peer.id == member.id);
+    let capabilities = own.versions.members.get(&member.id);
     MemberJson {
+        version: capabilities.map(|it| &*it.version),
+        max_feature_level: capabilities.map(|it| it.max_level.0),
         id: format!("{:x}", member.id),
         name: &member.name,
         role: if member.learner { "learner" } else { "voter" },

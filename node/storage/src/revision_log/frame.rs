@@ -22,6 +22,8 @@ const DELETE_FIXED_BYTES: usize = 20;
 const DELETE_RANGE_FIXED_BYTES: usize = 32;
 const COMPACTION_BYTES: usize = 16;
 const META_FIXED_BYTES: usize = 8;
+/// The most bytes that the key and the content of a meta row may have together.
+pub const META_BYTES_MAX: usize = BODY_BYTES_MAX - META_FIXED_BYTES;
 const MARK_BYTES: usize = 48;
 
 /// What a frame carries. On disk: never renumber.

@@ -48,6 +48,7 @@ mod watermark;
 mod tests;
 
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
+pub use frame::META_BYTES_MAX;
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
 pub(crate) use receive::MANIFEST_BYTES_MAX;

@@ -136,7 +136,11 @@ impl Kubernetes {
         let stored = &object.data["status"]["conditions"];
         let mut conditions: Vec<Value> = stored.as_array().cloned().unwrap_or_default();
         let before = conditions.clone();
-        for (type_, status) in [("Ready", "False"), ("Stalled", "True")] {
+        for (type_, status) in [
+            ("Ready", "False"),
+            ("Stalled", "True"),
+            ("Degraded", "True"),
+        ] {
             let is_it = |condition: &Value| condition["type"] == type_;
             let last = before.iter().find(|condition| is_it(condition));
             let since = last.filter(|last| last["status"] == status);

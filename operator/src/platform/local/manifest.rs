@@ -91,12 +91,41 @@ fn stamp(path: &Path) -> Option<Stamp> {
 }
 
 pub(super) fn parse(path: &Path, text: &str) -> Result<KvCluster, String> {
-    crate::manifest::parse(&path.display().to_string(), text).map_err(|error| error.to_string())
+    let parsed = crate::manifest::parse(&path.display().to_string(), text);
+    let mut cluster = parsed.map_err(|error| error.to_string())?;
+    // Local members always run this binary, so a manifest of an earlier release selects it too.
+    let numbers = |it: &str| {
+        it.split('.')
+            .map(str::parse)
+            .collect::<Result<Vec<u64>, _>>()
+            .ok()
+    };
+    let own = env!("CARGO_PKG_VERSION");
+    if numbers(&cluster.spec.version).is_some_and(|it| it.len() == 3 && Some(it) < numbers(own)) {
+        own.clone_into(&mut cluster.spec.version);
+    }
+    Ok(cluster)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_manifest_of_an_earlier_release_selects_this_binary() {
+        let version = |wanted: &str| {
+            let text = format!(
+                "{{apiVersion: quorate.dev/v1alpha1, kind: KvCluster, metadata: {{name: a}}, \
+                 spec: {{version: {wanted}}}}}"
+            );
+            parse(Path::new("a.yaml"), &text)
+                .expect("valid")
+                .spec
+                .version
+        };
+        assert_eq!(version("0.1.0"), env!("CARGO_PKG_VERSION"));
+        assert_eq!(version("9.0.0"), "9.0.0");
+    }
 
     const GOOD: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: demo}\n\
                         spec: {replicas: 3}\n";

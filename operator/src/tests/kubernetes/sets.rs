@@ -297,7 +297,7 @@ impl Admin for Node {
             epoch: directory.epoch,
             last_log_term: 3,
             last_log_index: last,
-            version: "0.1.0".to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             name: group.running[&self.slot].0.clone(),
             certificates: group
                 .files

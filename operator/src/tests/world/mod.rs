@@ -495,7 +495,8 @@ impl World {
             log: LogEnd { term: 3, index },
             state,
             directory: Some(DirectoryId(format!("d{}", volume.directory))),
-            version: "0.1.0".to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: 1,
             ready: true,
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
@@ -1013,7 +1014,7 @@ pub fn desired(replicas: u32) -> Desired {
     Desired {
         name: "example".to_owned(),
         replicas,
-        version: "0.1.0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         bootstrap: Bootstrap::New,
         storage_bytes: 1 << 30,
         when_deleted: VolumePolicy::Retain,

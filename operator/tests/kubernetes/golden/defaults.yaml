@@ -262,8 +262,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    quorate.dev/inputs: c3aa34aa1bd9a24b
-    quorate.dev/rendered: 2014536bff1c65d0
+    quorate.dev/inputs: 972cc6ef17d268d4
+    quorate.dev/rendered: 27b6f63f446f47d5
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -350,7 +350,7 @@ spec:
         envFrom:
         - configMapRef:
             name: orders-config-44136fa355
-        image: quorate/quorate:0.1.0
+        image: quorate/quorate:0.1.1
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

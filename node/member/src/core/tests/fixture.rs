@@ -224,5 +224,9 @@ pub fn core_config(new: &genesis::NewMember) -> CoreConfig {
         max_learners: 1,
         strict_reconfig_check: true,
         comparison: crate::config::Comparing::default(),
+        capabilities: crate::peer::Capabilities::latest(),
+        recorded_level: crate::FeatureLevel::FIRST,
+        is_new_cluster: false,
+        rollback_window_ms: 3_600_000,
     }
 }

@@ -194,6 +194,13 @@ pub fn driver_with(
     running(disk, new, clock, listeners, thread).0
 }
 
+/// These members have no identity file on their own disk.
+fn level_writer() -> quorate_storage::FeatureLevelWriter {
+    let mut rng = quorate_base::env::sim::Tape::new(1);
+    let opened = quorate_storage::DataDir::open(SimDisk::new(1).door(), &mut rng, 1);
+    opened.unwrap().0.feature_level_writer()
+}
+
 /// The same by its parts; `begin` makes its disk thread, and whatever goes with it.
 pub fn running<T>(
     disk: &SimDisk,
@@ -211,6 +218,7 @@ pub fn running<T>(
         boot_nonce: 1,
         applied: Notify::new(),
         is_watched: false.into(),
+        feature_level: 1.into(),
         next_request: AtomicU64::new(1),
         request_bytes_max: 1 << 20,
         clock: Arc::clone(&clock),
@@ -246,6 +254,7 @@ pub fn running<T>(
             dialer: Dialer::real(None),
         },
         log_found: LogIndex(0),
+        level_writer: level_writer(),
     };
     let driver = Driver::new(core, thread, Arc::new(transport), shared, metrics, history);
     (driver, other)

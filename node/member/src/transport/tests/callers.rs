@@ -31,7 +31,7 @@ fn a_call_of_a_new_life_ends_the_connection_to_the_old_one() {
     // The old process hangs: its connection stands, and what is written there nobody reads.
     let peers = BTreeMap::from([(2, vec![new.url()])]);
     a.transport.set_peers(&peers).unwrap();
-    assert!(a.transport.connected_since_ms(2).is_some());
+    assert!(a.transport.connection(2).is_some());
     new.identify_as(2, 7, 21);
     new.dial(&a, 1);
     wait::until(
@@ -68,6 +68,7 @@ fn a_new_life_that_calls_while_the_old_one_still_answers_is_the_one_dialled() {
         member: 2,
         epoch: 1,
         life: Some(OwnIncarnation::new([1; 16], 1, 20).told_to(1)),
+        capabilities: Capabilities::latest(),
     }
     .put(&mut reply);
     stream.write_all(&reply).unwrap();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
+use crate::peer::Capabilities;
 use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage};
 use quorate_base::caller::{Caller, Identity};
 use quorate_raft::{
@@ -226,7 +227,7 @@ fn the_bytes_of_an_append_are_fixed() {
         "0307", "01", // a command
         "026162",
     );
-    assert_eq!(hex, expected, "raise PROTOCOL_VERSION");
+    assert_eq!(hex, expected, "raise PROTOCOL_MAX");
 }
 
 #[test]
@@ -309,6 +310,7 @@ fn hello(peer_urls: Vec<String>) -> Hello {
         seen: Some(START),
         purpose: Purpose::Confirm,
         peer_urls,
+        capabilities: Capabilities::latest(),
     }
 }
 
@@ -361,6 +363,7 @@ fn a_hello_and_its_answer_survive_the_wire() {
         HelloRefusal::NotReady,
         HelloRefusal::Version,
         HelloRefusal::Busy,
+        HelloRefusal::FeatureLevel(crate::FeatureLevel(2)),
         HelloRefusal::OtherEpoch,
     ];
     for refusal in refusals.map(Some).into_iter().chain([None]) {
@@ -369,6 +372,7 @@ fn a_hello_and_its_answer_survive_the_wire() {
             member: 5,
             epoch: 2,
             life: refusal.is_none().then_some(LIFE),
+            capabilities: Capabilities::latest(),
         };
         let mut bytes = Vec::new();
         reply.put(&mut bytes);

@@ -1,12 +1,16 @@
 //! The released commits, whose programs and data must keep working.
 
+use crate::{go, shell};
 use anyhow::{Context, Result};
-use quorate_support::{go, shell};
 use std::path::PathBuf;
 
+/// A released commit.
 #[derive(Clone, Copy)]
 pub struct Release {
+    /// Its abbreviated hash.
     pub commit: &'static str,
+    /// The version that its binary reports.
+    pub version: &'static str,
     /// The on-disk format that it writes.
     pub format: u32,
 }
@@ -15,14 +19,17 @@ pub struct Release {
 pub const RELEASES: [Release; 2] = [
     Release {
         commit: "f9a231c",
+        version: "0.1.0",
         format: 1,
     },
     Release {
         commit: "d4e3dd7",
+        version: "0.1.0",
         format: 2,
     },
 ];
 
+/// The latest release.
 pub const LATEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Overrides the release profile, because an unoptimized binary builds five times faster.

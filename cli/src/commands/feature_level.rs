@@ -1,0 +1,146 @@
+//! `quorate feature-level`: shows the versions of the members, and ends the rollback window.
+
+use crate::login::Channel;
+use clap::{Args, Subcommand};
+use quorate_api::client as api;
+use quorate_api::upgrade::v1::{RaiseFeatureLevelRequest, VersionsRequest, VersionsResponse};
+use serde_json::{Value, json};
+use tonic::{Code, Response, Status};
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::{Printer, Table, hex};
+
+/// Options of `feature-level`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate feature-level          the level, and the version of each member
+  quorate feature-level raise    use the features of the new version now
+
+After all members are upgraded, the level rises when --rollback-window has passed (24 hours by
+default). Until then you can roll back. The level cannot be lowered.")]
+pub struct FeatureLevelArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Raise the level to the highest that all members support. This ends the rollback window.
+    Raise,
+}
+
+const NO_SERVICE: &str = "this member runs version 0.1.0, which is always at feature level 1. \
+                          Upgrade it, or use --endpoints to ask an upgraded member";
+
+pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    match args.action {
+        None => {
+            let call = async |channel| versions(channel).await.map_err(explain);
+            print(
+                &Printer::new(common, Format::Table),
+                &client.read("the feature level", call).await?,
+            )
+        }
+        Some(Action::Raise) => raise(&client, &Printer::new(common, Format::Simple)).await,
+    }
+}
+
+pub async fn versions(channel: Channel) -> Result<Response<VersionsResponse>, Status> {
+    api::upgrade(channel).versions(VersionsRequest {}).await
+}
+
+fn explain(status: Status) -> Status {
+    match status.code() {
+        Code::Unimplemented => Status::failed_precondition(NO_SERVICE),
+        _ => status,
+    }
+}
+
+async fn raise(client: &Client, printer: &Printer) -> Result<(), Failure> {
+    let call = async |channel| {
+        let request = RaiseFeatureLevelRequest {};
+        api::upgrade(channel)
+            .raise_feature_level(request)
+            .await
+            .map_err(explain)
+    };
+    let raised = client.write("the feature level", call).await?;
+    let (from, to) = (raised.previous_level, raised.feature_level);
+    match printer.format() {
+        Format::Json => printer.json(&json!({"previous_level": from, "feature_level": to})),
+        Format::Table | Format::Simple if from == to => printer.line(format!(
+            "the feature level is already {to}, the highest that the members support"
+        )),
+        Format::Table | Format::Simple => {
+            printer.line(format!("raised the feature level from {from} to {to}"))
+        }
+    }
+}
+
+fn print(printer: &Printer, versions: &VersionsResponse) -> Result<(), Failure> {
+    if printer.format() == Format::Json {
+        return printer.json(&document(versions));
+    }
+    printer.line(summary(versions))?;
+    let mut table = Table::new(&["MEMBER", "NAME", "VERSION", "MAX LEVEL"]);
+    for member in &versions.members {
+        let (version, level) = match member.max_feature_level {
+            0 => ("unknown".to_owned(), "-".to_owned()),
+            level => (member.version.clone(), level.to_string()),
+        };
+        let cells = vec![hex(member.id), member.name.clone(), version, level];
+        match printer.format() {
+            Format::Simple => printer.line(cells.join(", "))?,
+            Format::Table | Format::Json => table.row(cells),
+        }
+    }
+    match printer.format() {
+        Format::Table => printer.table(&table),
+        Format::Simple | Format::Json => Ok(()),
+    }
+}
+
+fn summary(versions: &VersionsResponse) -> String {
+    let level = versions.feature_level;
+    let supports_more = versions
+        .members
+        .iter()
+        .any(|it| it.max_feature_level > level);
+    let outlook = match versions.rises_in_seconds {
+        Some(0) => " It rises as soon as every member is connected to the leader.".to_owned(),
+        Some(seconds) => {
+            let minutes = seconds.div_ceil(60);
+            format!(
+                " It rises in {}h{:02}m. Until then you can roll back.",
+                minutes / 60,
+                minutes % 60
+            )
+        }
+        None if supports_more => {
+            " It cannot rise until every member supports a higher level.".to_owned()
+        }
+        None => String::new(),
+    };
+    format!("The feature level is {level}.{outlook}")
+}
+
+fn document(versions: &VersionsResponse) -> Value {
+    let members = versions.members.iter().map(|member| {
+        let is_known = member.max_feature_level > 0;
+        json!({
+            "id": hex(member.id),
+            "name": member.name,
+            "version": is_known.then_some(&member.version),
+            "max_feature_level": is_known.then_some(member.max_feature_level),
+        })
+    });
+    json!({
+        "feature_level": versions.feature_level,
+        "rises_in_seconds": versions.rises_in_seconds,
+        "members": Vec::from_iter(members),
+    })
+}

@@ -1,0 +1,36 @@
+//! The feature level, which decides how log entries are applied and which records may be written.
+//!
+//! The level is part of the replicated state, and it never decreases. Members of different versions
+//! therefore apply every entry in the same way, and old entries replay unchanged.
+
+use crate::codec::codec;
+use std::fmt;
+
+/// A feature level. `docs/upgrades.md` lists what each level changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FeatureLevel(pub u32);
+
+impl FeatureLevel {
+    /// The behavior of version 0.1.0. Every cluster starts at this level.
+    pub const FIRST: Self = Self(1);
+    /// Users and roles have a size limit, and a change of a permission applies to its duplicates.
+    pub const BOUNDED_AUTH: Self = Self(2);
+    /// The highest level that this version supports.
+    pub const LATEST: Self = Self::BOUNDED_AUTH;
+}
+
+impl Default for FeatureLevel {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+codec! {
+    struct FeatureLevel(level)
+}

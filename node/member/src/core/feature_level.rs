@@ -1,0 +1,249 @@
+//! Raises the feature level when every member supports a higher one.
+//!
+//! The leader first waits for the rollback window, during which an older version can still be
+//! started. Every member measures the window, so a change of leader does not restart it.
+//!
+//! The leader appends the entry itself, immediately after it has checked the members. The entry is
+//! never queued or forwarded, because the check would be out of date.
+
+use crate::core::Core;
+use crate::core::input::AdminReply;
+use crate::peer::{Capabilities, PeerMessage};
+use crate::types::{AdminError, RequestError, Versions};
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::command::stamp;
+use quorate_kv::{Caller, Op};
+use quorate_raft::{Term, mark};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A higher level that every member supported when it was last connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Candidate {
+    level: FeatureLevel,
+    since_ms: u64,
+}
+
+pub struct FeatureLevels {
+    current: FeatureLevel,
+    /// The capabilities of this member, and of each peer on its latest connection.
+    members: Arc<BTreeMap<u64, Capabilities>>,
+    candidate: Option<Candidate>,
+    /// This process has created the cluster and has seen no older version, so there is nothing to
+    /// roll back to.
+    is_new_cluster: bool,
+    /// A user has asked this leader not to wait for the rollback window.
+    is_requested: bool,
+    proposed: Option<(Term, FeatureLevel)>,
+    /// The requests of users, with their start times.
+    waiting: Vec<(u64, AdminReply<()>)>,
+}
+
+impl FeatureLevels {
+    pub fn new(current: FeatureLevel, is_new_cluster: bool) -> Self {
+        Self {
+            current,
+            members: Arc::default(),
+            candidate: None,
+            is_new_cluster,
+            is_requested: false,
+            proposed: None,
+            waiting: Vec::new(),
+        }
+    }
+
+    pub const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub fn fail_all(&mut self, error: &RequestError) {
+        for (_, reply) in self.waiting.drain(..) {
+            reply.send(Err(error.clone().into()));
+        }
+    }
+
+    /// Restarts the rollback window whenever the level that all members support changes.
+    fn observe(&mut self, supported: FeatureLevel, now_ms: u64) {
+        if self.candidate.is_none_or(|it| it.level != supported) {
+            self.candidate = Some(Candidate {
+                level: supported,
+                since_ms: now_ms,
+            });
+        }
+        self.candidate.take_if(|it| it.level <= self.current);
+    }
+}
+
+impl Core {
+    /// Records the capabilities of the connected peers.
+    pub fn set_capabilities(&mut self, connected: impl Iterator<Item = (u64, Capabilities)>) {
+        let ours = &self.config.capabilities;
+        let mut known = BTreeMap::clone(&self.levels.members);
+        known.extend(connected.chain([(self.id(), ours.clone())]));
+        known.retain(|id, _| *id == self.id() || self.member_ids().any(|it| it == *id));
+        self.levels.is_new_cluster &= known.values().all(|it| it.max_level >= ours.max_level);
+        if known != *self.levels.members {
+            self.levels.members = Arc::new(known);
+        }
+    }
+
+    /// Returns the capabilities of a member, or `None` if it has not been connected yet.
+    fn capabilities(&self, id: u64) -> Option<&Capabilities> {
+        self.levels.members.get(&id)
+    }
+
+    pub(super) fn versions(&self) -> Versions {
+        Versions {
+            feature_level: self.levels.current,
+            rises_in_s: self.rollback_window_left_ms().map(|ms| ms.div_ceil(1000)),
+            members: Arc::clone(&self.levels.members),
+        }
+    }
+
+    /// Handles a user's request to raise the level without waiting for the rollback window.
+    pub(super) fn request_feature_level(&mut self, reply: AdminReply<()>) {
+        self.levels.waiting.push((self.time.ms(), reply));
+    }
+
+    /// Notices a level that an entry or a snapshot has raised.
+    pub(super) fn follow_feature_level(&mut self) {
+        let level = self.store.feature_level();
+        if level > self.levels.current {
+            tracing::info!(%level, "the feature level has risen; older versions can no longer run");
+            self.levels.current = level;
+            self.levels.is_new_cluster = false;
+            self.effects.feature_level = Some(level);
+        }
+    }
+
+    /// Returns the time left in the rollback window, in ms, or `None` if the level cannot rise.
+    fn rollback_window_left_ms(&self) -> Option<u64> {
+        let since_ms = self.levels.candidate?.since_ms;
+        let window_ms = match self.levels.is_new_cluster {
+            true => 0,
+            false => self.config.rollback_window_ms,
+        };
+        Some(window_ms.saturating_sub(self.time.ms() - since_ms))
+    }
+
+    pub(super) fn tick_feature_level(&mut self, timeout_ms: u64, timeout: &RequestError) {
+        let current = self.levels.current;
+        let supported = self
+            .member_ids()
+            .map(|id| self.capabilities(id).map_or(current, |it| it.max_level));
+        self.levels
+            .observe(supported.min().unwrap_or(current), self.time.ms());
+        self.answer_level_requests(timeout_ms, timeout);
+        let is_requested = std::mem::take(&mut self.levels.is_requested);
+        let Some(Candidate { level, .. }) = self.levels.candidate else {
+            return;
+        };
+        let is_wanted = !self.levels.waiting.is_empty();
+        if self.leads() {
+            if is_wanted || is_requested || self.rollback_window_left_ms() == Some(0) {
+                self.propose_feature_level(level);
+            }
+        } else if let Some(leader) = self.raft.leader().filter(|_| is_wanted) {
+            self.send(leader.0, PeerMessage::RaiseFeatureLevel);
+        }
+    }
+
+    /// Returns the voters and learners of the latest membership in the log.
+    fn member_ids(&self) -> impl Iterator<Item = u64> {
+        self.raft.membership().members().map(|id| id.0)
+    }
+
+    fn answer_level_requests(&mut self, timeout_ms: u64, timeout: &RequestError) {
+        if self.levels.waiting.is_empty() {
+            return;
+        }
+        let (outcome, now_ms) = (self.level_request_outcome(), self.time.ms());
+        let is_over =
+            |(since_ms, _): &mut (u64, _)| outcome.is_some() || *since_ms + timeout_ms <= now_ms;
+        for (_, reply) in self.levels.waiting.extract_if(.., is_over) {
+            reply.send(
+                outcome
+                    .clone()
+                    .unwrap_or_else(|| Err(timeout.clone().into())),
+            );
+        }
+    }
+
+    /// Returns `None` while the level can rise and has not risen yet.
+    fn level_request_outcome(&self) -> Option<Result<(), AdminError>> {
+        let current = self.levels.current;
+        let highest = self
+            .member_ids()
+            .filter_map(|id| self.capabilities(id))
+            .map(|it| it.max_level)
+            .max();
+        if highest? <= current {
+            return Some(Ok(()));
+        }
+        let obstacle = self.member_ids().find_map(|id| {
+            let is_connected = id == self.id() || self.connected.contains_key(&id);
+            let why = match self.capabilities(id).filter(|_| is_connected) {
+                None => "is not connected. Start it, or remove it from the cluster".to_owned(),
+                Some(it) if it.max_level <= current => format!(
+                    "runs version {} and supports levels up to {}. Upgrade it, or remove its \
+                     --max-feature-level flag",
+                    it.version, it.max_level
+                ),
+                Some(_) => return None,
+            };
+            Some(format!(
+                "the feature level cannot rise above {current}, because member {id:x} {why}"
+            ))
+        });
+        obstacle.map(|why| Err(AdminError::FeatureLevel(why)))
+    }
+
+    fn propose_feature_level(&mut self, level: FeatureLevel) {
+        let attempt = Some((self.raft.term(), level));
+        if self.levels.proposed == attempt || self.stopping {
+            return;
+        }
+        // A member that is down may come back with an older version.
+        let recent_ticks = self.config.election_ms / self.config.tick_ms;
+        let peers = self.raft.status().peers;
+        let is_in_contact = |id: u64| {
+            let peer = peers.iter().find(|peer| peer.id.0 == id);
+            let silent_ticks = peer.and_then(|peer| peer.silent_ticks);
+            self.connected.contains_key(&id)
+                && silent_ticks.is_some_and(|it| u64::from(it) < recent_ticks)
+        };
+        if !self
+            .member_ids()
+            .all(|id| id == self.id() || is_in_contact(id))
+        {
+            return;
+        }
+        let mut command = self.own_command(0, &Caller::NODE, Op::RaiseFeatureLevel(level));
+        stamp(&mut command, self.time.unix_ms());
+        // After an error, the next tick tries again.
+        if self.raft.propose(&mut vec![command], &mut self.out).is_ok() {
+            mark!("feature level: proposed");
+            self.levels.proposed = attempt;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rollback_window_restarts_when_a_member_is_rolled_back() {
+        let mut levels = FeatureLevels::new(FeatureLevel(1), false);
+        let mut since = |supported, now_ms| {
+            levels.observe(FeatureLevel(supported), now_ms);
+            levels.candidate.map(|it| it.since_ms)
+        };
+        assert_eq!(since(1, 10), None);
+        assert_eq!(since(2, 20), Some(20));
+        assert_eq!(since(2, 30), Some(20));
+        assert_eq!(since(1, 40), None);
+        assert_eq!(since(2, 50), Some(50));
+        assert_eq!(since(3, 60), Some(60));
+    }
+}

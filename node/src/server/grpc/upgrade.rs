@@ -1,0 +1,39 @@
+//! Converts the calls of `quorate.upgrade.v1` from and to their messages.
+
+use super::protobuf::{decode, encode};
+use crate::service::{Call, MemberStatus, Status};
+use bytes::Bytes;
+use quorate_api::upgrade::v1 as pb;
+
+pub async fn versions(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
+    let _: pb::VersionsRequest = decode(message)?;
+    encode(&response(&call.status().await?.member))
+}
+
+pub async fn raise_feature_level(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
+    let _: pb::RaiseFeatureLevelRequest = decode(message)?;
+    let (previous, current) = call.raise_feature_level().await?;
+    encode(&pb::RaiseFeatureLevelResponse {
+        previous_level: previous.0,
+        feature_level: current.0,
+    })
+}
+
+fn response(own: &MemberStatus) -> pb::VersionsResponse {
+    let versions = &own.versions;
+    let members = own.members.iter().map(|member| {
+        let known = versions.members.get(&member.id);
+        pb::MemberVersion {
+            id: member.id,
+            name: member.name.clone(),
+            version: known.map(|it| it.version.to_string()).unwrap_or_default(),
+            max_feature_level: known.map_or(0, |it| it.max_level.0),
+        }
+    });
+    pb::VersionsResponse {
+        feature_level: versions.feature_level.0,
+        rises_in_seconds: versions.rises_in_s,
+        members: members.collect(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    }
+}

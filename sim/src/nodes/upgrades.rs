@@ -1,0 +1,128 @@
+//! Upgrades and rolls back machines, and checks when the feature level rises.
+//!
+//! The old binary is the current code with the capabilities of version 0.1.0. `cargo xtask upgrade`
+//! runs the real one.
+
+use super::machine::Machine;
+use super::world::World;
+use crate::violation::{Violation, ensure};
+use quorate_base::env::sim::Tape;
+use quorate_member::FeatureLevel;
+use quorate_member::peer::Capabilities;
+use quorate_node::client::Terms;
+use std::sync::Arc;
+
+/// The binary that a machine starts next.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Binary {
+    /// The old one. The machine has never run the new one.
+    #[default]
+    Old,
+    New,
+    /// The old one, after the new one.
+    RolledBack,
+}
+
+impl Binary {
+    pub fn capabilities(self) -> Capabilities {
+        match self {
+            Self::New => Capabilities::latest(),
+            Self::Old | Self::RolledBack => Capabilities::of_protocol_4(),
+        }
+    }
+
+    pub fn newest_so_far(self) -> Self {
+        match self {
+            Self::Old => Self::Old,
+            Self::New | Self::RolledBack => Self::New,
+        }
+    }
+
+    pub fn may_be_too_old(self) -> bool {
+        self != Self::New
+    }
+}
+
+/// Chooses the first binary of each machine, and starts the upgrades if the seed has any.
+pub fn start(world: &Arc<World>) {
+    let options = &world.options;
+    for machine in world.machines.iter().filter(|_| options.has_levels) {
+        let is_old = options.upgrades_ms > 0 && world.random().is_multiple_of(2);
+        *machine.binary.lock() = if is_old { Binary::Old } else { Binary::New };
+    }
+    if options.upgrades_ms > 0 {
+        world.spawn(upgrade);
+    }
+}
+
+fn upgrade(world: &World, tape: &mut Tape) {
+    while world.pause(tape, world.options.upgrades_ms) {
+        check_old_members(world);
+        let machine = world.any_machine(tape);
+        let binary = *machine.binary.lock();
+        match (binary, tape.below(4)) {
+            (Binary::New, 0) => replace_binary(machine, Binary::RolledBack, tape),
+            (Binary::New, 1) => {
+                machine.note("is asked to raise the feature level");
+                machine.ask(|client| async move {
+                    client
+                        .call(Terms::default())
+                        .raise_feature_level()
+                        .await
+                        .is_ok()
+                });
+            }
+            (Binary::New, _) => {}
+            (Binary::Old | Binary::RolledBack, _) => replace_binary(machine, Binary::New, tape),
+        }
+    }
+    check_old_members(world);
+    for machine in &world.machines {
+        if machine.binary.lock().may_be_too_old() {
+            replace_binary(machine, Binary::New, tape);
+        }
+    }
+}
+
+fn replace_binary(machine: &Machine, binary: Binary, tape: &mut Tape) {
+    if tape.chance(500) {
+        machine.terminate();
+    }
+    // The supervisor may have started it again.
+    machine.kill();
+    machine.note(&format!("gets the binary {binary:?}"));
+    *machine.binary.lock() = binary;
+}
+
+/// The level must not rise while a member has run only the old binary. A member that was added
+/// afterwards cannot start.
+fn check_old_members(world: &World) {
+    let readers = world.machines.iter().filter_map(|machine| machine.reader());
+    for members in readers.map(|reader| reader.members()) {
+        let started = members
+            .members
+            .values()
+            .filter(|member| member.has_started());
+        let mut old = started.filter(|it| *world.machine_of(it).binary.lock() == Binary::Old);
+        let old = old
+            .next()
+            .filter(|_| members.feature_level > FeatureLevel::FIRST);
+        world.observer.ensure(old.is_none(), "level-supported", || {
+            format!("the feature level has risen although {old:?} was never upgraded")
+        });
+    }
+}
+
+/// Checks that the level has risen on every member, now that all run the new binary. Under the
+/// operator the rollback window has its default, which is longer than a run.
+pub fn has_risen(world: &World) -> Result<(), Violation> {
+    let members = world.members().into_iter();
+    members
+        .filter(|_| world.options.has_levels && !world.options.operator)
+        .try_for_each(|(_, machine)| {
+            let level = machine.status().map(|status| status.versions.feature_level);
+            ensure(level == Some(FeatureLevel::LATEST), "level-rises", || {
+                format!("{} stays at feature level {level:?}", machine.name)
+            })
+        })
+}

@@ -1,0 +1,63 @@
+//! Starts a cluster with the binary from each kind of package, outside the checkout.
+
+use super::{fresh, text};
+use anyhow::{Context, Result, ensure};
+use quorate_support::shell;
+use std::path::Path;
+
+/// The default ports may belong to a cluster of the developer.
+const BASE_PORT: &str = "--base-port=24990";
+
+pub fn run(archive: &Path, package: &Path) -> Result<()> {
+    let unpacked = fresh("dist-trial")?;
+    let into = text(&unpacked);
+    shell::run(
+        "tar",
+        &["-xf", &text(archive), "--strip-components=1", "-C", &into],
+    )?;
+    up_once("the archive", &unpacked.join("bin/quorate"))?;
+    shell::run("dpkg-deb", &["--extract", &text(package), &into])?;
+    up_once("the Debian package", &unpacked.join("usr/bin/quorate"))?;
+
+    // Cargo verifies each package by building it, which leaves the binary in the target directory.
+    let built = shell::target().join("dist-crates");
+    let target = format!("--target-dir={}", built.display());
+    shell::run("cargo", &["package", "--workspace", "--locked", &target])?;
+    up_once("the packaged crates", &built.join("debug/quorate"))?;
+
+    let (url, root) = (
+        format!("file://{}", shell::root().display()),
+        unpacked.join("cargo"),
+    );
+    let install = [
+        "install",
+        "--git",
+        &url,
+        "--locked",
+        "--debug",
+        "--root",
+        &text(&root),
+        &target,
+        "quorate",
+    ];
+    shell::run("cargo", &install)?;
+    up_once("cargo install", &root.join("bin/quorate"))
+}
+
+fn up_once(source: &str, program: &Path) -> Result<()> {
+    let directory = shell::output("mktemp", &["--directory"])?;
+    let directory = Path::new(directory.trim());
+    let mut up = shell::command(&text(program));
+    let output = up
+        .args(["up", "--once", BASE_PORT])
+        .current_dir(directory)
+        .output();
+    std::fs::remove_dir_all(directory)?;
+    let output = output.with_context(|| format!("cannot start the binary from {source}"))?;
+    ensure!(
+        output.status.success(),
+        "the binary from {source} has failed: {output:?}"
+    );
+    println!("dist: `quorate up --once` succeeds with the binary from {source}");
+    Ok(())
+}
