@@ -9,6 +9,9 @@ use serde_json::{Number, Value};
 /// Most values in one document: each takes hundreds of bytes here, and two where it is stored.
 pub(crate) const VALUES_MAX: usize = 100_000;
 
+/// The most spaces that may indent one document.
+const INDENTATION_BYTES_MAX: usize = 4 << 20;
+
 /// A value that has been understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
@@ -29,7 +32,7 @@ pub enum Unreadable {
     UnknownKind(String),
     #[error("this begins like an object of Kubernetes, and is none")]
     Malformed,
-    #[error("this has more than {VALUES_MAX} parts, too many to lay out")]
+    #[error("this has more than {VALUES_MAX} parts or is nested too deeply to lay out")]
     TooLarge,
 }
 
@@ -46,6 +49,14 @@ impl Document {
             },
             _ => return Ok(None),
         };
+        // Duplicate fields are laid out too, so stored JSON is measured by its text.
+        let indentation = match stored.starts_with(b"k8s") {
+            true => indentation(&value.to_string()),
+            false => indentation(&String::from_utf8_lossy(stored)),
+        };
+        if indentation > INDENTATION_BYTES_MAX {
+            return Err(Unreadable::TooLarge);
+        }
         let (laid_out, is_exact) = match stored.starts_with(b"k8s") {
             true => (String::new(), true),
             false => {
@@ -129,6 +140,20 @@ fn is_kept(word: &str) -> bool {
             .is_ok_and(|it| it.to_string() == word)
 }
 
+/// Returns an upper bound for the spaces that indent valid JSON, as JSON or as YAML. YAML can
+/// break a string at each escape.
+fn indentation(text: &str) -> usize {
+    let (mut depth, mut bytes) = (0, 0);
+    for word in words(text) {
+        depth =
+            depth + usize::from(matches!(word, "{" | "[")) - usize::from(matches!(word, "}" | "]"));
+        let lines =
+            usize::from(matches!(word, "," | "{" | "[" | "}" | "]")) + word.matches('\\').count();
+        bytes += 2 * depth * lines;
+    }
+    bytes
+}
+
 fn lay_out(text: &str) -> String {
     let (mut lines, mut depth, mut last) = (String::new(), 0, "");
     for word in words(text) {
@@ -164,6 +189,21 @@ mod tests {
         assert_eq!(document.unwrap().yaml(), "a: null\nb:\n- 1\n- \"no\"\n");
         for other in [&b"hello"[..], b"{broken", b"12", b"", &[b'['; 10_000]] {
             assert_eq!(Document::read(other, 7), Ok(None));
+        }
+    }
+
+    #[test]
+    fn a_document_that_indentation_would_blow_up_is_not_laid_out() {
+        let nested = |inner: String| format!("{}{inner}{}", "[".repeat(126), "]".repeat(126));
+        let (numbers, lines) = (
+            ["0"; 99_000].join(","),
+            format!("\"{}\"", "a\\n".repeat(99_000)),
+        );
+        for text in [nested(numbers), nested(lines)] {
+            assert_eq!(
+                Document::read(text.as_bytes(), 7),
+                Err(Unreadable::TooLarge)
+            );
         }
     }
 

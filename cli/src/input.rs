@@ -54,8 +54,8 @@ impl KeyRange {
             Some(end) if end <= key => Err(Failure::usage(format!(
                 "the range from {} to {} holds no key: its end is not after its start.\n\
                  Swap the two, or use --prefix.",
-                crate::output::shown(key),
-                crate::output::shown(end)
+                crate::text::shown(key),
+                crate::text::shown(end)
             ))),
             end => Ok(Interval {
                 key: key.to_vec(),
@@ -122,11 +122,11 @@ impl Interval {
 
     /// For messages.
     pub fn shown(&self) -> String {
-        let key = crate::output::shown(&self.key);
+        let key = crate::text::shown(&self.key);
         match self.range_end.as_slice() {
             [] => format!("key {key}"),
             [0] => format!("keys from {key} on"),
-            end => format!("keys from {key} to {}", crate::output::shown(end)),
+            end => format!("keys from {key} to {}", crate::text::shown(end)),
         }
     }
 }

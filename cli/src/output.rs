@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
 use crate::options::{Common, Format};
+pub use crate::text::{escaped, shown};
 use crate::text::{is_hidden, printable};
 
 /// Where a command prints its result, and how.
@@ -166,27 +167,6 @@ impl std::fmt::Display for Table {
     }
 }
 
-/// Bytes for a person: text as it is, control characters and invalid UTF-8 as `\xNN`.
-pub fn escaped(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '\n' => text.push_str("\\n"),
-                '\t' => text.push_str("\\t"),
-                '\r' => text.push_str("\\r"),
-                '\\' => text.push_str("\\\\"),
-                c if is_hidden(c) => text.extend(c.escape_unicode()),
-                c => text.push(c),
-            }
-        }
-        for byte in chunk.invalid() {
-            text.push_str(&format!("\\x{byte:02x}"));
-        }
-    }
-    text
-}
-
 /// A JSON document on one line, in which nothing steers a terminal: JSON itself escapes only the
 /// first 32 control characters.
 pub fn json_text(value: &Value) -> String {
@@ -204,16 +184,6 @@ pub fn json_text(value: &Value) -> String {
         }
     }
     shown
-}
-
-/// A key as it appears in messages: escaped, in quotes, cut when it is long.
-pub fn shown(key: &[u8]) -> String {
-    const SHOWN_MAX: usize = 60;
-    let text = escaped(key);
-    match text.char_indices().nth(SHOWN_MAX) {
-        None => format!("\"{text}\""),
-        Some((cut, _)) => format!("\"{}…\" ({} bytes)", &text[..cut], key.len()),
-    }
 }
 
 /// Puts bytes into a JSON object: under `name` when they are UTF-8, else as `name_base64`.

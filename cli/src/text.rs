@@ -19,6 +19,37 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
+/// Bytes for a person: text as it is, control characters and invalid UTF-8 as `\xNN`.
+pub fn escaped(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '\n' => text.push_str("\\n"),
+                '\t' => text.push_str("\\t"),
+                '\r' => text.push_str("\\r"),
+                '\\' => text.push_str("\\\\"),
+                c if is_hidden(c) => text.extend(c.escape_unicode()),
+                c => text.push(c),
+            }
+        }
+        for byte in chunk.invalid() {
+            text.push_str(&format!("\\x{byte:02x}"));
+        }
+    }
+    text
+}
+
+/// A key as it appears in messages: escaped, in quotes, cut when it is long.
+pub fn shown(key: &[u8]) -> String {
+    const SHOWN_MAX: usize = 60;
+    let text = escaped(key);
+    match text.char_indices().nth(SHOWN_MAX) {
+        None => format!("\"{text}\""),
+        Some((cut, _)) => format!("\"{}…\" ({} bytes)", &text[..cut], key.len()),
+    }
+}
+
 /// Whether a terminal takes a character for a command, or shows what follows in another order.
 pub fn is_hidden(c: char) -> bool {
     let reorders = matches!(c,

@@ -129,6 +129,7 @@ impl Signer {
     }
 }
 
+/// Issues and verifies signed tokens.
 #[derive(Debug)]
 pub struct Jwt {
     settings: JwtSettings,

@@ -52,16 +52,22 @@ pub mod client {
     pub use quorate_member::Bootstrap;
 }
 
-/// The parts of the server that the simulator assembles into a node. They may change at any time.
+/// The parts of the server that the simulator and the fuzz targets use. They change freely.
 #[cfg(feature = "sim")]
 pub mod sim {
+    pub use crate::jwt::Jwt;
     pub use crate::server::admin_server;
+    pub use crate::server::grpc::convert::{delete_range, put, range, txn};
+    pub use crate::server::grpc::txn_wire::decode as decode_txn;
     pub use crate::service::{
-        Call, Check, Code, Config, Probe, Service, Status, Watch, WatchPayload, WatchResponse,
-        errors,
+        Call, Check, Code, Config, Password, Probe, Service, Status, Watch, WatchPayload,
+        WatchResponse, errors,
     };
     pub use crate::settings::Settings;
 }
+
+/// The highest feature level that this version supports.
+pub const LATEST_FEATURE_LEVEL: u32 = quorate_base::feature_level::FeatureLevel::LATEST.0;
 
 /// A node that runs in this process.
 pub struct Node {
@@ -257,6 +263,14 @@ fn migrate(config: &NodeConfig, disk: &Arc<dyn Disk>, rng: &mut SystemRng) -> Re
 }
 
 fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
+    let mut client_port = config.tls.client.iter();
+    if !config.certificates_are_users && client_port.any(|it| it.trusted_ca_file.is_some()) {
+        tracing::warn!(
+            "client certificates are verified, but they do not authenticate users. While auth is \
+             enabled, clients need a password. To use the common name as the user, add \
+             --client-cert-auth"
+        );
+    }
     let jwt = match &config.tokens {
         Tokens::Jwt(settings) => Some(Arc::new(Jwt::open(settings).map_err(RunError::Jwt)?)),
         Tokens::Off | Tokens::Simple => None,

@@ -53,3 +53,14 @@ async fn keys_outlive_a_close_and_a_lease_is_told_of_it() {
     lease.lost().await;
     assert_eq!(open(&dir).await.get("a").await.unwrap().unwrap().value, "1");
 }
+
+#[tokio::test]
+async fn a_lock_is_lost_when_its_key_is_deleted() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir).await;
+    let lock = store.lock("lock", Duration::from_secs(600)).await.unwrap();
+    let key = store.list("lock/").await.unwrap().remove(0).key;
+    let lost = tokio::time::timeout(Duration::from_secs(60), lock.lost());
+    let (lost, deleted) = tokio::join!(lost, store.delete(key));
+    assert_eq!((lost, deleted), (Ok(()), Ok(true)));
+}

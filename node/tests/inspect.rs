@@ -325,3 +325,15 @@ async fn a_link_on_another_site_opens_the_console_and_nothing_else() {
         assert!(ask(line, "localhost").contains(" 403 "), "{line}");
     }
 }
+
+#[tokio::test]
+async fn paging_through_leases_reveals_no_hidden_id() {
+    let lone = Lone::new().await;
+    for id in 10..260 {
+        post(&lone, "", "lease/grant", &json!({"ID": id, "TTL": 600}));
+    }
+    guard(&lone);
+    let page = |user| post(&lone, &log_in(&lone, user), "inspect/leases", &json!({}));
+    assert!(page("root")["next"].is_string());
+    assert_eq!(page("ada")["next"], Value::Null);
+}

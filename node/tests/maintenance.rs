@@ -1,7 +1,7 @@
 //! Alarms, and snapshot files from the stream to the restored store.
 
 use crate::auth::post;
-use crate::lone::Lone;
+use crate::lone::{Lone, until};
 use quorate_api::{client, etcdserverpb as pb};
 use quorate_node::config::{InitialMember, InitialState, Start};
 use quorate_node::embed::{Revision, Store};
@@ -72,6 +72,23 @@ async fn a_corrupt_cluster_is_read_and_not_changed() {
         lone.http("GET /readyz/data_corruption HTTP/1.0", "")
             .contains("CORRUPT")
     );
+}
+
+#[tokio::test]
+async fn leases_delete_no_keys_until_a_corruption_alarm_is_disarmed() {
+    let lone = Lone::new().await;
+    let lease = json!({"ID": 1, "TTL": 3});
+    post(&lone, "", "lease/grant", &lease);
+    lone.put("a", 1, 1).await;
+    alarm(&lone, "ACTIVATE", "CORRUPT");
+    let left = || post(&lone, "", "lease/timetolive", &lease)["TTL"].clone();
+    until("the lease is due", async || left().is_null()).await;
+    // Nothing signals an expiry that does not happen. The leader looks for one many times a second.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let count = || post(&lone, "", "kv/range", &json!({"key": "YQ=="}))["count"].clone();
+    assert_eq!(count(), "1");
+    alarm(&lone, "DEACTIVATE", "CORRUPT");
+    until("the lease expires", async || count().is_null()).await;
 }
 
 async fn save(lone: &Lone) -> PathBuf {

@@ -322,3 +322,30 @@ async fn over_plain_http_a_key_is_swapped_by_its_etag_and_watched_until_it_expir
     })
     .await;
 }
+
+#[tokio::test]
+async fn merged_revisions_stay_within_the_default_limit_of_grpc_clients() {
+    let lone = Lone::new().await;
+    let mut lagging = Watching::open(&lone, all_from(0)).await;
+    for _ in 0..24 {
+        lone.put("a", 1_000_000, 0).await;
+    }
+    for watching in [&mut lagging, &mut Watching::open(&lone, all_from(1)).await] {
+        let mut events = 0;
+        while events < 24 {
+            let response = next(&mut watching.responses).await;
+            assert!(prost::Message::encoded_len(&response) <= 4 << 20);
+            events += response.events.len();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_browser_that_resumes_before_a_compaction_is_told_not_to_reconnect() {
+    let lone = Lone::new().await;
+    join_all([0; 3].map(|bytes| lone.put("a", bytes, 0))).await;
+    lone.http("POST /v3/kv/compaction HTTP/1.0", r#"{"revision":4}"#);
+    let response = lone.http("GET /watch/a HTTP/1.0\r\nLast-Event-ID: 2", "");
+    assert!(response.starts_with("HTTP/1.0 410"), "{response}");
+    assert!(response.contains("begins at revision 4"), "{response}");
+}

@@ -12,6 +12,7 @@ mod dist;
 mod faults;
 mod fixture;
 mod foreign;
+mod fuzz;
 mod krew;
 mod kube;
 mod nightly;
@@ -99,6 +100,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Runs the fuzz targets under libFuzzer (needs a C++ compiler).
+    Fuzz(fuzz::Options),
     /// Takes every guard of the operator out in turn: the tests of the fault matrix must fail.
     Faults(faults::Options),
     /// Sends the same generated requests to Quorate and to real etcd, and compares the answers.
@@ -140,6 +143,7 @@ fn install_tools() -> Result<()> {
     site::mdbook()?;
     deny::program()?;
     etcd::oracle()?;
+    etcd::probe()?;
     chart::install_tools()
 }
 
@@ -147,6 +151,7 @@ fn main() -> ExitCode {
     let result: Result<()> = match Cli::parse().command {
         Command::Test => test::run(),
         Command::Ci => checks::ci(),
+        Command::Fuzz(options) => fuzz::run(&options),
         Command::Quickstart => quickstart::run(),
         Command::Deny => deny::run(),
         Command::LintScripts => scripts::run(),

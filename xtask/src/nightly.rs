@@ -1,6 +1,8 @@
 //! The runs that take too long for CI. Run them before a release.
 
-use crate::{bench, checks, compat, console, deny, dist, faults, foreign, kube, planted, upgrade};
+use crate::{
+    bench, checks, compat, console, deny, dist, faults, foreign, fuzz, kube, planted, upgrade,
+};
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use quorate_support::shell;
@@ -18,7 +20,9 @@ pub enum Part {
     Watches,
     /// 50,000 with feature levels, upgrades and rollbacks.
     Levels,
-    /// 50,000 more; with the four parts before it, every mark is reached 100 times.
+    /// 50,000 with users and permissions.
+    Auth,
+    /// 50,000 more; with the five parts before it, every mark is reached 100 times.
     MoreNodes,
     /// The simulator finds every planted bug.
     Planted,
@@ -28,6 +32,10 @@ pub enum Part {
     Faults,
     /// 200,000 generated requests to Quorate and to etcd.
     Differential,
+    /// Ten minutes for each fuzz target.
+    Fuzz,
+    /// Cancelled calls and 20,000 leases with etcd's Go client.
+    GoClient,
     /// tooz, and Patroni under 100 faults.
     Foreign,
     /// The comparison with etcd, and the long scenarios on Kubernetes.
@@ -70,6 +78,12 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::Nodes => simulate("--nodes --seeds 50000"),
         Part::Watches => simulate("--nodes --start 100001 --seeds 50000"),
         Part::Levels => simulate("--nodes --start 1000001 --seeds 50000"),
+        Part::Auth => simulate("--nodes --start 2000001 --seeds 50000"),
+        Part::Fuzz => fuzz::run(&fuzz::Options {
+            targets: Vec::new(),
+            seconds: 600,
+        }),
+        Part::GoClient => compat::run("go-client"),
         Part::Differential => compat::differential::run(&compat::differential::Options {
             requests: 200_000,
             seed: 2,

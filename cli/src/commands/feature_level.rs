@@ -4,6 +4,7 @@ use crate::login::Channel;
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::upgrade::v1::{RaiseFeatureLevelRequest, VersionsRequest, VersionsResponse};
+use quorate_node::LATEST_FEATURE_LEVEL;
 use serde_json::{Value, json};
 use tonic::{Code, Response, Status};
 
@@ -38,15 +39,20 @@ const NO_SERVICE: &str = "this member runs version 0.1.0, which is always at fea
 pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
     match args.action {
-        None => {
-            let call = async |channel| versions(channel).await.map_err(explain);
-            print(
-                &Printer::new(common, Format::Table),
-                &client.read("the feature level", call).await?,
-            )
-        }
+        None => print(&Printer::new(common, Format::Table), &ask(&client).await?),
         Some(Action::Raise) => raise(&client, &Printer::new(common, Format::Simple)).await,
     }
+}
+
+/// Asks the first upgraded member among the endpoints.
+async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
+    for endpoint in client.endpoints().as_slice() {
+        if let Ok(versions) = client.ask(endpoint, versions).await {
+            return Ok(versions);
+        }
+    }
+    let call = async |channel| versions(channel).await.map_err(explain);
+    client.read("the feature level", call).await
 }
 
 pub async fn versions(channel: Channel) -> Result<Response<VersionsResponse>, Status> {
@@ -85,7 +91,10 @@ fn print(printer: &Printer, versions: &VersionsResponse) -> Result<(), Failure> 
     if printer.format() == Format::Json {
         return printer.json(&document(versions));
     }
-    printer.line(summary(versions))?;
+    printer.line(match printer.format() {
+        Format::Simple => versions.feature_level.to_string(),
+        Format::Table | Format::Json => summary(versions),
+    })?;
     let mut table = Table::new(&["MEMBER", "NAME", "VERSION", "MAX LEVEL"]);
     for member in &versions.members {
         let (version, level) = match member.max_feature_level {
@@ -112,16 +121,18 @@ fn summary(versions: &VersionsResponse) -> String {
         .any(|it| it.max_feature_level > level);
     let outlook = match versions.rises_in_seconds {
         Some(0) => " It rises as soon as every member is connected to the leader.".to_owned(),
+        Some(seconds @ ..60) => format!(" It rises in {seconds}s. Until then you can roll back."),
         Some(seconds) => {
-            let minutes = seconds.div_ceil(60);
+            let minutes = seconds / 60;
             format!(
                 " It rises in {}h{:02}m. Until then you can roll back.",
                 minutes / 60,
                 minutes % 60
             )
         }
-        None if supports_more => {
-            " It cannot rise until every member supports a higher level.".to_owned()
+        None if supports_more || level < LATEST_FEATURE_LEVEL => {
+            " It does not rise while a member runs an older version or has --max-feature-level."
+                .to_owned()
         }
         None => String::new(),
     };

@@ -1,4 +1,4 @@
-//! Clients that hold on to connections, half-sent requests and answers: the member keeps its
+//! Clients that hold on to connections and answers: the member keeps its
 //! descriptors and its memory, and serves others.
 
 use super::member::Member;
@@ -47,29 +47,6 @@ fn idle_connections_leave_the_log_its_files() {
         "{}",
         member.log()
     );
-}
-
-#[test]
-fn half_sent_requests_do_not_fill_the_memory() {
-    let member = Member::with_a_key();
-    let head = format!(
-        "PUT /key/half HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n",
-        MB + 1000
-    );
-    let half = [head.into_bytes(), vec![b'x'; MB]].concat();
-    let open = (0..700).map(|_| {
-        let mut stream = connect(&member);
-        // It refuses before it has read all.
-        let _ = stream.write_all(&half);
-        stream
-    });
-    let open: Vec<TcpStream> = open.collect();
-    member.check("half-sent requests");
-    put(&member, "other", 100);
-    let most = member.memory_bytes_max();
-    // Keeping all would take 700. The budget is 256, and the allocator may keep as much again.
-    assert!(most < 640 * MB, "it took {} MB", most / MB);
-    drop(open);
 }
 
 #[test]

@@ -147,6 +147,15 @@ impl Member {
             .expect("a number of kB")
     }
 
+    /// Returns the value of a metric that has no labels.
+    pub fn metric(&self, name: &str) -> usize {
+        let (_, all) = http(self.base, "GET", "/metrics", "").expect("the member serves");
+        let mut values = all.lines().filter_map(|line| line.strip_prefix(name));
+        values
+            .find_map(|it| it.trim().parse().ok())
+            .expect("such a metric")
+    }
+
     /// The key is there, and nothing has panicked.
     pub fn check(&self, case: &str) {
         let (status, body) = http(self.base, "GET", "/key/before", "")

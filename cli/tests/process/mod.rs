@@ -18,6 +18,7 @@ mod returning;
 mod scale;
 mod shell;
 mod short_form;
+mod startup;
 mod stop;
 mod tls;
 mod writers;

@@ -4,7 +4,7 @@
 //! Must not know: who watches, streams.
 
 use super::error::Error;
-use super::index::Want;
+use super::index::{Version, Want};
 use super::journal::Written;
 use super::range::Found;
 use super::reader::Reader;
@@ -117,31 +117,40 @@ impl Cursor {
         self.revision = untouched.min(last.0).min(state.revision).max(self.revision);
     }
 
-    /// Moves to the next revision and returns its writes; `None` when there is none yet.
-    pub fn advance(&mut self) -> Result<Option<Vec<Write>>, Error> {
-        let (pin, main) = (self.shared.log.pin(), self.revision + 1);
-        let mut writes = Vec::new();
-        loop {
+    /// Moves to the next revision. Returns false if there is none yet.
+    pub fn advance(&mut self) -> bool {
+        let exists = self.revision < self.shared.state.read().revision;
+        self.revision += i64::from(exists);
+        exists
+    }
+
+    /// Visits the writes of the present revision. They are not collected, because one revision can
+    /// be larger than the memory that is free.
+    pub fn writes(&self, mut visit: impl FnMut(Write)) -> Result<(), Error> {
+        let (pin, main) = (self.shared.log.pin(), self.revision);
+        for first in (0..).step_by(CHUNK_ENTRIES) {
             let state = self.shared.state.read();
-            if main > state.revision {
-                return Ok(None);
-            }
-            let chunk = state.journal.since(main, writes.len() as u32);
+            let chunk = state.journal.since(main, first);
             let chunk = chunk.take_while(|written| written.main == main);
             let chunk: Vec<Written> = chunk.take(CHUNK_ENTRIES).copied().collect();
             drop(state);
             for written in &chunk {
-                writes.push(read(&pin, written)?);
+                visit(read(&pin, written)?);
             }
             if chunk.len() < CHUNK_ENTRIES {
-                self.revision = main;
-                return Ok(Some(writes));
+                break;
             }
         }
+        Ok(())
     }
 
-    /// The events of a deletion of the present revision, as far as they lie in `wanted`.
-    pub fn expand(&self, deletion: &RangeDeletion, wanted: &Interval) -> Vec<Event> {
+    /// Visits the events of a deletion of the present revision, as far as they lie in `wanted`.
+    pub fn expand(
+        &self,
+        deletion: &RangeDeletion,
+        wanted: &Interval,
+        mut visit: impl FnMut(Event),
+    ) {
         let (mut events, place) = (Vec::new(), (self.revision, deletion.sub));
         let mut next = Some(deletion.interval.start().max(wanted.start()).to_vec());
         while let Some(from) = next.take() {
@@ -164,25 +173,36 @@ impl Cursor {
                     }
                     ControlFlow::Continue(())
                 });
+            // The lock has been released.
+            events.drain(..).for_each(&mut visit);
         }
-        events
+    }
+
+    /// Returns the memory that [`Cursor::add_previous`] would add, without reading the value.
+    pub fn previous_bytes(&self, event: &Event) -> usize {
+        let bytes = |version: Version| event.kv.key.len() + version.location.disk_bytes() as usize;
+        self.previous(event).map_or(0, bytes)
     }
 
     /// Looks up what the key was before an event of the present revision.
     pub fn add_previous(&self, event: &mut Event) -> Result<(), Error> {
-        if event.kv.create_revision.0 == self.revision || self.revision <= self.pinned {
-            return Ok(());
-        }
-        let (pin, key) = (self.shared.log.pin(), &event.kv.key);
-        let state = self.shared.state.read();
-        let before = state
-            .index
-            .get(key)
-            .and_then(|entry| entry.at(self.revision - 1).copied());
-        drop(state);
-        let found = before.map(|version| Found::new(key.clone(), version).read(&pin));
-        event.prev_kv = found.transpose()?;
+        // Before the index is read, so that the location stays readable.
+        let pin = self.shared.log.pin();
+        let read = |version| Found::new(event.kv.key.clone(), version).read(&pin);
+        event.prev_kv = self.previous(event).map(read).transpose()?;
         Ok(())
+    }
+
+    fn previous(&self, event: &Event) -> Option<Version> {
+        if event.kv.create_revision.0 == self.revision || self.revision <= self.pinned {
+            return None;
+        }
+        let state = self.shared.state.read();
+        state
+            .index
+            .get(&event.kv.key)?
+            .at(self.revision - 1)
+            .copied()
     }
 
     /// Lets compaction have what was read.

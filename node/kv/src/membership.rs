@@ -84,6 +84,11 @@ impl Members {
         self.cluster.uuid != [0; 16] || !self.members.is_empty()
     }
 
+    /// Returns whether the row holds so many removed IDs that no member may be added.
+    pub fn is_full(&self) -> bool {
+        self.removed.len() >= ITEMS_MAX / 2
+    }
+
     /// Whether `op` is in order now. The leader asks before it proposes a Raft membership change,
     /// and apply asks for plain commands.
     pub fn check(&self, op: &MemberOp) -> Result<(), Error> {

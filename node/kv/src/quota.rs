@@ -1,7 +1,7 @@
 //! What a request costs against the backend quota, in etcd's units, and what alarms forbid.
 
 use super::alarms::{Alarm, AlarmKind};
-use super::command::{Op, OpKind};
+use super::command::Op;
 use super::error::Error;
 use super::leases::LeaseOp;
 use super::types::{Put, Txn, TxnOp};
@@ -78,9 +78,26 @@ pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Erro
     match (gravest.kind, op) {
         (_, Op::Alarm { raised: true, .. }) if alarms.len() >= ALARMS_MAX => Err(Error::NoSpace),
         (AlarmKind::NoSpace, _) if cost(op) > 0 => Err(Error::NoSpace),
-        (AlarmKind::Corrupt, _) if !matches!(op.kind(), OpKind::Internal | OpKind::Member) => {
-            Err(Error::Corrupt)
-        }
+        (AlarmKind::Corrupt, _) if is_forbidden_when_corrupt(op) => Err(Error::Corrupt),
         _ => Ok(()),
+    }
+}
+
+const fn is_forbidden_when_corrupt(op: &Op) -> bool {
+    match op {
+        Op::Put(_)
+        | Op::DeleteRange(_)
+        | Op::Txn(_)
+        | Op::Compact(_)
+        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
+        // The leader proposes no checkpoint during the alarm. One that was under way is applied.
+        Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
+        | Op::Noop
+        | Op::Member(_)
+        | Op::ClusterVersion(_)
+        | Op::RaiseFeatureLevel(_)
+        | Op::Auth(_)
+        | Op::Login(_)
+        | Op::Alarm { .. } => false,
     }
 }

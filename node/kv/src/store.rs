@@ -274,7 +274,10 @@ impl Store {
         }
         if bump > 0 {
             let revision = self.revision().cast_unsigned() + bump;
-            self.record(&Record::Compaction { revision, made: 0 });
+            // The compaction may remove the last change, and its time must not be lost with it.
+            let unix_ms = self.shared.state.read().made_ms;
+            let made = Made { unix_ms, author: 0 }.to_bits();
+            self.record(&Record::Compaction { revision, made });
             let mut status = self.reader().auth().status;
             status.revision += bump;
             status.since = status.revision;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 const KEYS: i64 = 20_000;
 
-fn open(directory: &Path) -> Store {
+pub fn open(directory: &Path) -> Store {
     let options = Options {
         background: false,
         ..Options::default()

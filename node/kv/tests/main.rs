@@ -1,5 +1,6 @@
 //! Tests of the state machine on real files, in one binary.
 
+mod gate;
 mod large_delete;
 mod model;
 mod property;

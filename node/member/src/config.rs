@@ -272,6 +272,8 @@ pub struct NodeConfig {
     pub gateway: bool,
     /// Cost of hashing a password: each step doubles it.
     pub bcrypt_cost: u32,
+    /// Whether the common name of a client certificate authenticates the user of that name.
+    pub certificates_are_users: bool,
     /// What a user gets for a password.
     pub tokens: Tokens,
     /// How long a simple token lasts without being used, ms.
@@ -334,6 +336,7 @@ impl NodeConfig {
             watch_progress_ms: 600_000,
             gateway: true,
             bcrypt_cost: 10,
+            certificates_are_users: true,
             tokens: Tokens::Simple,
             token_ttl_ms: 300_000,
             max_concurrent_streams: u32::MAX,

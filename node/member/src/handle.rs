@@ -15,7 +15,7 @@ use crate::types::{
     AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Recover, RequestError,
 };
 use quorate_kv::auth::Credentials;
-use quorate_kv::{self as kv, Caller, Command, RequestId};
+use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
@@ -53,15 +53,14 @@ impl Handle {
             ..Command::new(request, op)
         }
         .encode();
-        if command.len() > self.shared.request_bytes_max {
-            return Err(RequestError::TooLarge {
-                bytes: command.len(),
-                bytes_max: self.shared.request_bytes_max,
-            });
-        }
-        // Every member must decode what is committed. Only the limits on the number and the depth
-        // of items can reject a command that this version encoded.
-        Command::decode_shared(&command).map_err(|_| RequestError::TooManyOps)?;
+        // No client request publishes a member, so the sender's ID does not matter.
+        kv::admit(&command, 0, self.shared.request_bytes_max).map_err(|why| match why {
+            Inadmissible::TooLarge { bytes, bytes_max } => {
+                RequestError::TooLarge { bytes, bytes_max }
+            }
+            // Of the other reasons, a client can cause only the limits on items and depth.
+            _ => RequestError::TooManyOps,
+        })?;
         self.submit(request.counter, command).await
     }
 
@@ -214,7 +213,10 @@ impl Handle {
         let (turns, event) = (&self.shared.turns, Event::Input(input));
         let taken = turns.request(event, INBOX_REQUESTS_MAX, urgency);
         taken.map_err(|refused| match refused {
-            Refused::Full => RequestError::TooManyRequests,
+            Refused::Full => {
+                self.shared.inbox_refused.inc();
+                RequestError::TooManyRequests
+            }
             Refused::Closed => RequestError::Stopped,
         })
     }

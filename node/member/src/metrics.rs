@@ -164,6 +164,10 @@ families! {
             "Open client connections.";
         pub plaintext_connections: gauge "quorate_server_plaintext_connections"
             "Open client connections without TLS on a port that has it.";
+        pub flooding_connections: counter "quorate_server_flooding_connections_total"
+            "Client connections closed for a flood of HTTP/2 frames.";
+        pub evictions: counter "quorate_server_evictions_total"
+            "Stalled streams and connections closed because other clients needed their memory.";
         pub refused_connections: counter "quorate_server_refused_connections_total"
             "Client connections refused because there was no room and nobody idle.";
         pub inflight_requests: gauge "quorate_server_inflight_requests"
@@ -172,6 +176,8 @@ families! {
             "Bytes of client requests being received or answered.";
         pub unsent_bytes: gauge "quorate_server_unsent_bytes"
             "Bytes of answers being made, or not taken by their clients yet.";
+        pub inbox_refused: counter "quorate_inbox_refused_total"
+            "Inputs refused because the inbox was full.";
         pub refused_overload: counter "quorate_server_refused_overload_total"
             "Requests refused because too many were under way.";
         pub http_requests: counter_vec "quorate_http_requests_total" ["route", "status"]

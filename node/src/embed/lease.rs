@@ -124,9 +124,15 @@ impl Lock {
         }
     }
 
-    /// Returns when its lease is lost.
+    /// Returns when its lease is lost or its key is deleted, for example by etcd's `Unlock`.
     pub async fn lost(&self) {
-        self.lease.lost().await;
+        let deleted = async {
+            let call = self.lease.client.call(Terms::default());
+            while call.await_loss(&self.claim).await.is_err() {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        self.lease.ended.run_until_cancelled(deleted).await;
     }
 
     /// Releases it, and waits until that is done.

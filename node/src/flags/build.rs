@@ -75,6 +75,8 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
             text => Some(urls::listen_address("listen-admin", text)?),
         },
         discovery: discovery(raw)?,
+        certificates_are_users: raw.bool("client-cert-auth")?
+            || raw.bool("client-cert-optional")?,
         tls,
         start,
         ..NodeConfig::managed(name, PathBuf::new())
@@ -301,7 +303,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
 
 fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
     config.rollback_window_ms = duration_ms("rollback-window", raw.text("rollback-window"))?;
-    if !raw.text("max-feature-level").is_empty() {
+    if raw.is_set("max-feature-level") {
         let (level, latest) = (raw.number("max-feature-level")?, FeatureLevel::LATEST.0);
         let supported = u32::try_from(level)
             .ok()

@@ -93,6 +93,9 @@ fn duration_ns(text: &str) -> Option<u128> {
     if rest.is_empty() {
         return None;
     }
+    if rest == "0" {
+        return Some(0);
+    }
     let mut total_ns: u128 = 0;
     while !rest.is_empty() {
         let (whole, after) = digits(rest);
@@ -139,7 +142,7 @@ fn number(digits: &str) -> u128 {
 pub(super) fn duration_ms(flag: &str, text: &str) -> Result<u64, UsageError> {
     duration_ns(text).map(to_ms).ok_or_else(|| {
         UsageError::invalid(format!(
-            "--{flag}={} is not a duration such as 5s or 10m",
+            "--{flag}={} is not a duration such as 5s, 10m or 72h. The largest unit is h",
             shown(text)
         ))
     })

@@ -223,6 +223,10 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         (auth, "client-cert-auth"),
         (optional, "client-cert-optional"),
         (raw.is_set("client-crl-file"), "client-crl-file"),
+        (
+            !raw.text("client-cert-allowed-hostname").is_empty(),
+            "client-cert-allowed-hostname",
+        ),
     ] {
         if asked && tls.trusted_ca_file.is_none() {
             return refuse(format!(

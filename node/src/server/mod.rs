@@ -13,7 +13,7 @@
 
 mod conn;
 mod context;
-mod grpc;
+pub(crate) mod grpc;
 mod http;
 mod percent;
 #[cfg(test)]

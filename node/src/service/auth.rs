@@ -10,6 +10,7 @@ use quorate_base::env::threads::offload;
 use quorate_kv::auth::{Auth, AuthOp, AuthStatus, Credentials, Login, Permission, ROOT};
 use quorate_kv::{Identity, Interval, Op, Response, Revision};
 use sha2::{Digest, Sha256};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Some 150 bits.
@@ -59,7 +60,25 @@ impl Client {
             None => Identity::Anonymous,
         };
         (client.has_bad_token, client.credentials) = (credentials.is_none(), credentials);
+        client.token = Some(token.into());
         client
+    }
+
+    /// Checks the token again, for a new request on a stream that may have outlived it.
+    pub(crate) async fn revalidated(&self) -> Cow<'_, Self> {
+        match &self.token {
+            Some(token) => Cow::Owned(self.with_token(token).await),
+            None => Cow::Borrowed(self),
+        }
+    }
+
+    /// Returns a client that keeps its user when the token expires. A call that has been accepted
+    /// continues with it, as an existing watcher does.
+    pub(super) fn outliving_token(self) -> Self {
+        Self {
+            token: None,
+            ..self
+        }
     }
 
     /// A simple token is a secret, a dot, and the index of the entry that has made it known.
@@ -70,6 +89,7 @@ impl Client {
         }
         let (secret, index) = token.split_once('.')?;
         if index.parse::<u64>().ok()? > service.member().applied {
+            service.started().await.ok()?;
             service.handle.read_barrier().await.ok()?;
         }
         service

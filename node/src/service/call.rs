@@ -5,7 +5,7 @@ use super::errors::{self, Status};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
 use super::watch::hub::Hub;
-use crate::config::{Comparing, NodeConfig, Tokens};
+use crate::config::{Comparing, NodeConfig, Start, Tokens};
 use crate::jwt::Jwt;
 use crate::settings::Settings;
 use prometheus::IntCounter;
@@ -19,7 +19,7 @@ use quorate_member::{Handle, MemberStatus, Phase, RequestError};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -72,6 +72,10 @@ pub struct Config {
     pub jwt: Option<Arc<Jwt>>,
     /// Whether users can log in with a password. False if auth tokens are turned off.
     pub takes_passwords: bool,
+    /// Whether the common name of a client certificate authenticates the user of that name.
+    pub certificates_are_users: bool,
+    /// Whether an empty data directory joins a cluster by the flags, without the admin service.
+    pub starts_from_flags: bool,
 }
 
 impl Config {
@@ -95,6 +99,8 @@ impl Config {
             comparison: node.comparison,
             jwt: None,
             takes_passwords: node.tokens != Tokens::Off,
+            certificates_are_users: node.certificates_are_users,
+            starts_from_flags: node.start != Start::Managed,
         }
     }
 }
@@ -127,6 +133,8 @@ pub struct Service {
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// It has caught up since its start, or has waited long enough for that.
     pub(super) is_awake: AtomicBool,
+    /// It has applied everything that was committed before its start.
+    pub(super) has_caught_up: AtomicBool,
     /// What the smallest write would have added that was refused for want of room, and would be
     /// again; `u64::MAX` for none.
     pub(super) refused_bytes: AtomicU64,
@@ -146,7 +154,7 @@ impl Service {
     ) -> Arc<Self> {
         let requests = &metrics.server.client_requests;
         Arc::new(Self {
-            admission: Admission::new(&config, &clock),
+            admission: Admission::new(&config, &clock, &metrics.server.evictions),
             rng: Mutex::new(rng),
             hashing: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
@@ -154,6 +162,7 @@ impl Service {
             hub: Mutex::default(),
             briefing: Mutex::default(),
             is_awake: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
             timers: Timers::new(&metrics.server),
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
@@ -171,6 +180,7 @@ impl Service {
         Client {
             service: Arc::clone(self),
             credentials: match &caller.identity {
+                Identity::Certificate(_) if !self.config.certificates_are_users => None,
                 Identity::Certificate(user) | Identity::User(user) => Some(Credentials {
                     user: Arc::clone(user),
                     revision: None,
@@ -183,6 +193,9 @@ impl Service {
             received: Share::new(&self.admission.received),
             unsent: Share::new(&self.admission.unsent),
             watching: Share::new(&self.admission.watching),
+            events: Share::new(&self.admission.events),
+            requests: Arc::default(),
+            token: None,
             long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
         }
     }
@@ -268,8 +281,14 @@ pub struct Client {
     pub(crate) received: Arc<Share>,
     /// Answers that it has not taken.
     pub(crate) unsent: Arc<Share>,
-    /// Its watchers, and what waits for them.
+    /// Its watchers.
     pub(super) watching: Arc<Share>,
+    /// The events that wait for its watchers.
+    pub(super) events: Arc<Share>,
+    /// Its requests in flight.
+    pub(super) requests: Arc<AtomicUsize>,
+    /// The token that `credentials` come from. It can expire while a stream is open.
+    pub(super) token: Option<Arc<[u8]>>,
     pub(super) long_answers: Arc<Semaphore>,
 }
 
@@ -285,6 +304,17 @@ impl Client {
         Self {
             is_read_only: true,
             ..self
+        }
+    }
+
+    /// Returns the same client for calls whose responses are small or already reserved. They never
+    /// wait for memory.
+    pub(super) fn unbudgeted(&self) -> Self {
+        let unlimited = Share::new(&self.service.admission.unlimited);
+        Self {
+            unsent: Arc::clone(&unlimited),
+            watching: unlimited,
+            ..self.clone()
         }
     }
 

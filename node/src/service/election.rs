@@ -73,7 +73,8 @@ impl Call<'_> {
             }
         }
         let mut waiting = Waiting(Some((self, claim.withdrawal(name))));
-        let revision = self.await_turn(name, &claim).await?;
+        let waiter = self.client.unbudgeted().outliving_token();
+        let revision = waiter.call(self.terms).await_turn(name, &claim).await?;
         waiting.0 = None;
         Ok((if result.succeeded { revision } else { joined }, claim))
     }
@@ -105,6 +106,33 @@ impl Call<'_> {
                     })
                     .await?;
             }
+            next_change(&stream).await?;
+        }
+    }
+
+    /// Returns when the key of a claim has been deleted.
+    pub(crate) async fn await_loss(self, claim: &Claim) -> Result<(), Status> {
+        let (client, key) = (self.client.unbudgeted(), Interval::Key(claim.key.clone()));
+        let call = client.call(self.terms);
+        loop {
+            let found = call
+                .range(RangeRequest::new(key.clone()), |found, _| found)
+                .await?;
+            if found
+                .kvs
+                .first()
+                .is_none_or(|it| it.create_revision != claim.revision)
+            {
+                return Ok(());
+            }
+            let (stream, start) = (call.watch()?, Revision(found.revision.0 + 1));
+            stream
+                .create(Watch {
+                    start,
+                    no_put: true,
+                    ..Watch::new(key.clone())
+                })
+                .await?;
             next_change(&stream).await?;
         }
     }
@@ -141,9 +169,10 @@ impl Call<'_> {
         last: Option<&KeyValue>,
     ) -> Result<(Revision, KeyValue), Status> {
         let mut watched = last.map(|kv| (Interval::Key(kv.key.clone()), kv.mod_revision));
+        let observer = self.client.clone().outliving_token();
         loop {
             if let Some((interval, after)) = watched {
-                let (stream, start) = (self.watch()?, Revision(after.0 + 1));
+                let (stream, start) = (observer.call(self.terms).watch()?, Revision(after.0 + 1));
                 stream
                     .create(Watch {
                         start,

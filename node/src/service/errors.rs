@@ -185,6 +185,18 @@ pub const STATE_NOT_OPEN: Status = Status::fixed(
     "quorate: this member is still opening its state",
 );
 
+/// The member has not created or joined its cluster yet, and will do so by its flags.
+pub const STILL_JOINING: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member is still joining its cluster; its log shows what it waits for",
+);
+
+/// The member has restarted and does not know the current revision yet.
+pub const NOT_CAUGHT_UP: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",
+);
+
 impl From<kv::Error> for Status {
     fn from(error: kv::Error) -> Self {
         match &error {

@@ -12,6 +12,11 @@ impl Call<'_> {
         self.client.service.unix_ms()
     }
 
+    /// Returns the first revision that can still be watched, or `None` while there is no state.
+    pub(crate) fn compact_revision(self) -> Option<Revision> {
+        Some(self.client.service.handle.reader()?.compact_revision())
+    }
+
     /// The revision that was the newest when the second began that a moment is in, ms since 1970.
     pub async fn revision_at(self, unix_ms: u64) -> Result<Revision, Status> {
         let _room = self.enter(Request::RevisionAt).await?;

@@ -2,15 +2,16 @@
 //!
 //! Any user may ask, and is shown what it may read.
 
-use super::call::{Briefing, Call, Service};
+use super::call::{Briefing, Call, Client, Service, Terms};
 use super::errors::{Code, Status};
+use super::kv::reserve;
 use super::maintenance::Standing;
 use super::permissions::Request;
 use super::timers::SlowRequest;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_kv::{
-    Browse, Granted, Interval, KeyChange, LeaseId, Page, RangeRequest, Reader, Revision,
+    Browse, Granted, Interval, KeyChange, KeyValue, LeaseId, Page, RangeRequest, Reader, Revision,
 };
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ const LEASE_KEYS_SHOWN: usize = 5;
 const LEASED_KEYS_MAX: usize = 2_000;
 /// Of a key of a lease no more is shown, and a longer one is no claim.
 const KEY_BYTES_MAX: usize = 1024;
+/// The usual limit of a value as JSON and as YAML, with the most indentation that is allowed.
+const RENDERED_BYTES: u64 = 12 << 20;
 const BRIEFING_BYTES_MAX: usize = 256 << 10;
 
 pub struct ListedLease {
@@ -109,40 +112,38 @@ impl Call<'_> {
         let _room = self.enter(Request::Browse).await?;
         let client = self.client;
         let reader = client.fresh_reader(Request::Browse).await?;
-        let is_root = reader.granted(client.credentials.as_ref())?.is_root;
-        let mut ids = reader.lease_ids(from, LEASES_MAX + 1);
-        let next = ids.drain(ids.len().min(LEASES_MAX)..).next();
-        let listed = async |id| {
-            let (ttl, keys) = (
-                reader.lease(id)?.ttl,
-                reader.first_lease_keys(id, LEASE_KEYS_SHOWN),
-            );
-            let may_read = |key: &Bytes| {
-                let key = Interval::Key(key.clone());
-                client.authorize(&reader, Request::Changes(&key)).is_ok()
-            };
-            let whole = Request::TimeToLive {
-                id,
-                with_keys: true,
-            };
-            let is_shown = is_root
-                || !keys.is_empty()
-                    && keys.iter().all(may_read)
-                    && client.authorize(&reader, whole).is_ok();
-            let cut = |key: Bytes| key.slice(..key.len().min(KEY_BYTES_MAX));
-            is_shown.then_some(())?;
-            Some(ListedLease {
-                id,
-                ttl,
-                remaining_ms: client.service.handle.ask_lease(id, false).await,
-                key_count: reader.count_lease_keys(id, LEASE_KEYS_COUNTED),
-                keys: keys.into_iter().map(cut).collect(),
-                is_revocable: !client.is_read_only
-                    && client.authorize(&reader, Request::Revoke(id)).is_ok(),
-            })
-        };
-        let leases = join_all(ids.into_iter().map(listed)).await;
-        Ok((leases.into_iter().flatten().collect(), next))
+        let (caller, state) = (client.clone(), Arc::clone(&reader));
+        let list = move || visible_leases(&caller, &state, from);
+        let mut leases = self.offload(list).await?;
+        // It is visible too, because any user who knows the ID of an empty lease can revoke it.
+        let next = leases.drain(leases.len().min(LEASES_MAX)..).next();
+        let handle = &client.service.handle;
+        let timed = leases.into_iter().map(async |lease| ListedLease {
+            remaining_ms: handle.ask_lease(lease.id, false).await,
+            ..lease
+        });
+        Ok((join_all(timed).await, next.map(|it| it.id)))
+    }
+
+    /// Reads one key and lays it out for people. The memory is reserved before the key is read.
+    pub(crate) async fn render<T: Send + 'static>(
+        self,
+        request: RangeRequest,
+        lay_out: impl FnOnce(&KeyValue) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let _room = self.enter(Request::Range(&request)).await?;
+        let reserved = reserve(self.client, RENDERED_BYTES).await?;
+        let client = self.client.unbudgeted();
+        let found = client
+            .call(Terms::default())
+            .range(request, |mut found, _| found.kvs.pop());
+        let found = found
+            .await?
+            .ok_or_else(|| Status::new(Code::NotFound, "quorate: no such key"))?;
+        let (rendered, _reserved) = self
+            .offload(move || Ok((lay_out(&found)?, reserved)))
+            .await?;
+        Ok(rendered)
     }
 
     /// Returns the caller's user name and permissions, and whether auth is enabled.
@@ -174,7 +175,7 @@ impl Call<'_> {
     }
 
     /// Does long work for this call away from the threads that serve.
-    pub(crate) async fn offload<T: Send + 'static>(
+    async fn offload<T: Send + 'static>(
         self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
@@ -193,6 +194,48 @@ impl Service {
         *self.briefing.lock() = Some(Briefing { status, at_ms });
         Ok(())
     }
+}
+
+/// Returns the first leases from `from` on that the client may see, and one more if there is one.
+fn visible_leases(
+    client: &Client,
+    reader: &Reader,
+    from: LeaseId,
+) -> Result<Vec<ListedLease>, Status> {
+    let is_root = reader.granted(client.credentials.as_ref())?.is_root;
+    let may = |request: Request<'_>| client.authorize(reader, request).is_ok();
+    let may_read = |key: &Bytes| may(Request::Changes(&Interval::Key(key.clone())));
+    let visible = |id| {
+        let (ttl, keys) = (
+            reader.lease(id)?.ttl,
+            reader.first_lease_keys(id, LEASE_KEYS_SHOWN),
+        );
+        let may_read_all = || {
+            may(Request::TimeToLive {
+                id,
+                with_keys: true,
+            })
+        };
+        let is_visible = is_root || !keys.is_empty() && keys.iter().all(may_read) && may_read_all();
+        let cut = |key: Bytes| key.slice(..key.len().min(KEY_BYTES_MAX));
+        is_visible.then(|| ListedLease {
+            id,
+            ttl,
+            remaining_ms: None,
+            key_count: reader.count_lease_keys(id, LEASE_KEYS_COUNTED),
+            keys: keys.into_iter().map(cut).collect(),
+            is_revocable: !client.is_read_only && may(Request::Revoke(id)),
+        })
+    };
+    let page = |from| reader.lease_ids(from, LEASES_MAX);
+    let pages = std::iter::successors(Some(page(from)), |ids| {
+        Some(page(LeaseId(ids.last()?.0.checked_add(1)?)))
+    });
+    Ok(pages
+        .flatten()
+        .filter_map(visible)
+        .take(LEASES_MAX + 1)
+        .collect())
 }
 
 /// `None` for a key of another form, and for one that has gone meanwhile.

@@ -10,13 +10,12 @@ use super::maintenance::Shortage;
 use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
-use quorate_base::env::within;
 use quorate_kv::{
     Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
     RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
     quota, validate,
 };
-use quorate_member::{MemberStatus, RequestError};
+use quorate_member::MemberStatus;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,9 +26,6 @@ const SHORT: Weight = Weight {
     keys: 512,
     bytes: 256 << 10,
 };
-
-/// Election timeouts that the first serializable reads wait for a leader.
-const WAKING_ELECTIONS: u64 = 3;
 
 /// How often a physical compaction is looked at until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
@@ -232,7 +228,7 @@ async fn room(client: &Client, reader: &Arc<Reader>, reads: &impl Reads) -> Resu
     let held = if is_short && !client.unsent.is_used_up() {
         None
     } else {
-        hold(client, weight).await?
+        reserve(client, weight.bytes).await?
     };
     Ok(Room { is_short, held })
 }
@@ -243,7 +239,7 @@ async fn room_for_write(client: &Client, reads: &impl Reads) -> Result<Option<He
     let Some(reader) = client.service.handle.reader() else {
         return Ok(None);
     };
-    hold(client, weigh(client, &reader, reads).await?).await
+    reserve(client, weigh(client, &reader, reads).await?.bytes).await
 }
 
 async fn weigh(
@@ -260,9 +256,9 @@ async fn weigh(
     client.offload(whole).await
 }
 
-/// Room for an answer of this weight; none is needed for a small one.
-async fn hold(client: &Client, weight: Weight) -> Result<Option<Held>, Status> {
-    let bytes = usize::try_from(weight.bytes).unwrap_or(usize::MAX);
+/// Reserves memory for a response of this size. A small one needs none.
+pub(super) async fn reserve(client: &Client, bytes: u64) -> Result<Option<Held>, Status> {
+    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if bytes <= SMALL_BYTES {
         return Ok(None);
     }
@@ -301,22 +297,6 @@ impl Service {
             self.awake().await;
         }
         Ok(())
-    }
-
-    pub(super) async fn awake(&self) {
-        if !self.is_awake.load(Ordering::Relaxed) {
-            Box::pin(self.wake_up()).await;
-        }
-    }
-
-    /// After a crash the state is behind what this member has served, until a leader says how much
-    /// of its log is committed. Without a quorum, that state is better than none.
-    pub(super) async fn wake_up(&self) {
-        let patience = Duration::from_millis(WAKING_ELECTIONS * self.config.election_ms);
-        let caught_up = within(&*self.clock, patience, self.handle.read_barrier()).await;
-        if matches!(caught_up, None | Some(Ok(()) | Err(RequestError::NoLeader))) {
-            self.is_awake.store(true, Ordering::Relaxed);
-        }
     }
 
     /// Refuses what would take the history to its quota, or what adds to a disk that is nearly

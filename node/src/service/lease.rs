@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::errors::{self, Status};
-use super::kv::{mismatch, propose};
+use super::kv::{mismatch, propose, reserve};
 use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
@@ -10,6 +10,9 @@ use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
 
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
+
+/// The memory that a key or an ID takes in a response, besides the bytes of the key.
+const KEY_BYTES: u64 = 32;
 
 /// How a lease stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,6 +105,15 @@ impl Call<'_> {
             let Some(lease) = lease else {
                 return Ok((revision, None));
             };
+            let _reserved = if with_keys {
+                let bytes = reader
+                    .lease_keys(id)
+                    .into_iter()
+                    .map(|key| KEY_BYTES + key.len() as u64);
+                reserve(self.client, bytes.sum()).await?
+            } else {
+                None
+            };
             let keys = if with_keys {
                 reader.lease_keys(id)
             } else {
@@ -131,6 +143,8 @@ impl Call<'_> {
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
         let _room = self.enter(Request::Leases).await?;
         let reader = self.client.service.reader()?;
+        let count = reader.lease_ids(LeaseId(i64::MIN), usize::MAX).len() as u64;
+        let _reserved = reserve(self.client, count * KEY_BYTES).await?;
         let ids = reader.leases().into_iter().map(|(id, _)| id);
         Ok((reader.revision(), ids.collect()))
     }

@@ -111,6 +111,18 @@ impl Call<'_> {
         Ok(self.client.service.standing())
     }
 
+    /// Returns the status for etcd's `Status`, whose clients rely on the revision. It waits until
+    /// the member has a state that includes every acknowledged write, or has found no quorum.
+    pub(crate) async fn settled_status(self) -> Result<Standing, Status> {
+        let service = &self.client.service;
+        service.state_opened().await?;
+        service.reader()?;
+        service.awake().await;
+        let standing = self.status().await?;
+        standing.stored.ok_or(errors::STATE_NOT_OPEN)?;
+        Ok(standing)
+    }
+
     /// Every alarm that was raised before this call.
     pub async fn alarms(self) -> Result<(Revision, Vec<Alarm>), Status> {
         let _room = self.enter(Request::Alarms).await?;

@@ -29,6 +29,7 @@ mod overload;
 mod permissions;
 mod range_stream;
 mod snapshot;
+mod startup;
 mod timers;
 mod watch;
 

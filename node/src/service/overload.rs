@@ -2,9 +2,10 @@
 //!
 //! Must not know: what a request asks.
 
-use super::budget::Budget;
+use super::budget::{Budget, SMALL_BYTES};
 use super::call::Config;
 use super::errors::{self, Status};
+use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,6 +13,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Client requests under way at once, over all connections. Beyond, requests are refused early
 /// with `too many requests`; nothing was done then.
 pub const INFLIGHT_REQUESTS_MAX: usize = 32_768;
+
+/// The requests that a connection may always have in flight, so that others cannot starve it.
+const ALLOWED_REQUESTS: usize = 8;
 
 /// Bytes of the small requests under way at once, which came in one piece.
 pub const INFLIGHT_BYTES_MAX: usize = 128 << 20;
@@ -23,7 +27,7 @@ pub const RECEIVED_BYTES_MAX: usize = 256 << 20;
 /// Bytes of answers that clients have not taken yet, and of those being made.
 pub const UNSENT_BYTES_MAX: usize = 256 << 20;
 
-/// Bytes of watchers, and of the events that wait for them.
+/// Bytes of watchers, and of the events that wait for them. The events get a quarter.
 pub const WATCHING_BYTES_MAX: usize = 512 << 20;
 
 pub(super) struct Admission {
@@ -34,34 +38,50 @@ pub(super) struct Admission {
     /// Answers that are not small.
     pub(super) unsent: Arc<Budget>,
     pub(super) watching: Arc<Budget>,
+    /// Events that wait in outboxes. A watcher that finds no room here reads the history instead.
+    pub(super) events: Arc<Budget>,
+    /// For the small responses that must never wait, such as those inside a lock.
+    pub(super) unlimited: Arc<Budget>,
 }
 
 /// Room for one request; dropping it gives the room back.
 pub(super) struct Admitted<'a> {
     admission: &'a Admission,
+    of_connection: &'a AtomicUsize,
     bytes: usize,
 }
 
 impl Admission {
-    pub(super) fn new(config: &Config, clock: &Arc<dyn Clock>) -> Self {
+    pub(super) fn new(config: &Config, clock: &Arc<dyn Clock>, evictions: &IntCounter) -> Self {
+        let evicting =
+            |bytes_max| Budget::counting(bytes_max, Arc::clone(clock), Some(evictions.clone()));
         Self {
             requests: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
-            received: Budget::new(config.received_bytes_max, Arc::clone(clock)),
-            watching: Budget::new(config.watching_bytes_max, Arc::clone(clock)),
-            unsent: Budget::new(config.unsent_bytes_max, Arc::clone(clock)),
+            received: evicting(config.received_bytes_max),
+            watching: Budget::new(config.watching_bytes_max / 4 * 3, Arc::clone(clock)),
+            events: Budget::new(config.watching_bytes_max / 4, Arc::clone(clock)),
+            unlimited: Budget::new(usize::MAX, Arc::clone(clock)),
+            unsent: evicting(config.unsent_bytes_max),
         }
     }
 
     /// Takes room for a request of `bytes`; 0 for one that is counted elsewhere.
-    pub(super) fn enter(&self, bytes: usize) -> Result<Admitted<'_>, Status> {
+    pub(super) fn enter<'a>(
+        &'a self,
+        of_connection: &'a AtomicUsize,
+        bytes: usize,
+    ) -> Result<Admitted<'a>, Status> {
+        let is_allowed = of_connection.fetch_add(1, Ordering::Relaxed) < ALLOWED_REQUESTS
+            && bytes <= SMALL_BYTES;
         let requests = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         let total = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let admitted = Admitted {
             admission: self,
+            of_connection,
             bytes,
         };
-        if requests > INFLIGHT_REQUESTS_MAX || total > INFLIGHT_BYTES_MAX {
+        if !is_allowed && (requests > INFLIGHT_REQUESTS_MAX || total > INFLIGHT_BYTES_MAX) {
             return Err(errors::TOO_MANY_REQUESTS);
         }
         Ok(admitted)
@@ -78,6 +98,7 @@ impl Admission {
 
 impl Drop for Admitted<'_> {
     fn drop(&mut self) {
+        self.of_connection.fetch_sub(1, Ordering::Relaxed);
         self.admission.requests.fetch_sub(1, Ordering::Relaxed);
         self.admission
             .bytes
@@ -94,16 +115,24 @@ mod tests {
     fn what_does_not_fit_is_refused_and_room_comes_back() {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let config = Config::of(&crate::config::NodeConfig::managed("solo", "unused"));
-        let admission = Admission::new(&config, &clock);
-        let first = admission.enter(INFLIGHT_BYTES_MAX - 1).unwrap();
-        assert_eq!(admission.enter(2).err(), Some(errors::TOO_MANY_REQUESTS));
+        let admission = Admission::new(&config, &clock, &IntCounter::new("a", "a").unwrap());
+        let (busy, quiet) = (AtomicUsize::new(ALLOWED_REQUESTS), AtomicUsize::new(0));
+        let first = admission.enter(&busy, INFLIGHT_BYTES_MAX - 1).unwrap();
+        assert_eq!(
+            admission.enter(&busy, 2).err(),
+            Some(errors::TOO_MANY_REQUESTS)
+        );
         assert_eq!(admission.inflight(), (1, INFLIGHT_BYTES_MAX - 1));
         drop(first);
         assert_eq!(admission.inflight(), (0, 0));
         let all: Vec<_> = (0..INFLIGHT_REQUESTS_MAX)
-            .map(|_| admission.enter(0).unwrap())
+            .map(|_| admission.enter(&busy, 0).unwrap())
             .collect();
-        assert_eq!(admission.enter(0).err(), Some(errors::TOO_MANY_REQUESTS));
+        assert_eq!(
+            admission.enter(&busy, 0).err(),
+            Some(errors::TOO_MANY_REQUESTS)
+        );
+        assert!(admission.enter(&quiet, 100).is_ok());
         drop(all);
         assert_eq!(admission.inflight(), (0, 0));
     }

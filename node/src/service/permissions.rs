@@ -45,8 +45,9 @@ pub(super) enum Request<'a> {
     MemberChange,
     Status,
     Alarms,
-    /// Changing alarms, defragmenting, hashing, snapshots, downgrades, moving the leader.
+    /// Changing alarms, defragmenting, hashing, downgrades, moving the leader.
     Maintenance,
+    Snapshot,
     Authenticate,
     /// Needs no token, but one that is sent must be good.
     AuthStatus {
@@ -85,6 +86,7 @@ impl<'a> Request<'a> {
             Self::Compact
             | Self::MemberChange
             | Self::Maintenance
+            | Self::Snapshot
             | Self::SlowRequests
             | Self::AuthListing
             | Self::AuthManagement => Access::Root,
@@ -102,6 +104,7 @@ impl<'a> Request<'a> {
             | Self::KeepAlive(_)
             | Self::MemberChange
             | Self::Maintenance
+            | Self::Snapshot
             | Self::AuthManagement => true,
             Self::Range(_)
             | Self::Watch(_)
@@ -125,6 +128,7 @@ impl<'a> Request<'a> {
     fn served_by(self) -> ServedBy {
         match self {
             Self::Status => ServedBy::Nodes,
+            Self::Snapshot => ServedBy::Members,
             Self::Range(range) if range.serializable => ServedBy::Members,
             _ => ServedBy::Voters,
         }
@@ -202,12 +206,26 @@ impl Client {
 impl<'a> Call<'a> {
     /// Lets the call in, or refuses it. Every call of etcd's API begins here.
     pub(super) async fn enter(self, asked: Request<'_>) -> Result<Admitted<'a>, Status> {
-        let room = self.admit(asked.served_by())?;
+        let served_by = asked.served_by();
+        if served_by != ServedBy::Nodes {
+            self.await_start().await?;
+        }
+        let room = self.admit(served_by)?;
         if self.client.is_read_only && asked.may_change_something() {
             return Err(errors::READ_ONLY);
         }
         self.client.permit(asked).await?;
         Ok(room)
+    }
+
+    /// Waits while the member starts. A call that requires a leader also waits for the first one.
+    pub(crate) async fn await_start(self) -> Result<(), Status> {
+        let service = &self.client.service;
+        service.started().await?;
+        if self.terms.needs_leader {
+            service.awake().await;
+        }
+        Ok(())
     }
 
     /// Lets a stream begin. Each request on it is permitted by itself.
@@ -234,7 +252,9 @@ impl<'a> Call<'a> {
         if member.leader == 0 && self.terms.needs_leader {
             return Err(errors::NO_LEADER);
         }
-        service.admission.enter(self.terms.bytes)
+        service
+            .admission
+            .enter(&self.client.requests, self.terms.bytes)
     }
 
     /// Lets a stream begin. Returns what ends one that needs a leader: three election timeouts

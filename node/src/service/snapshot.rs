@@ -33,14 +33,14 @@ impl Call<'_> {
     /// A snapshot with every write that was acknowledged before this call. Without a quorum, when
     /// a backup is needed most, it holds what this member has.
     pub async fn snapshot(self) -> Result<Download, Status> {
-        let _room = self.enter(Request::Maintenance).await?;
+        let _room = self.enter(Request::Snapshot).await?;
         let service = &self.client.service;
         let turn = Arc::clone(&service.snapshots).try_acquire_owned();
         let _turn = turn.or(Err(errors::TOO_MANY_REQUESTS))?;
         if service.member().leader != 0 {
             service.handle.read_barrier().await?;
         }
-        let backup = self.client.reader(Request::Maintenance)?.backup();
+        let backup = self.client.reader(Request::Snapshot)?.backup();
         let durable = async {
             while !backup.is_ready() {
                 service.clock.timer(DURABLE_INTERVAL).await;

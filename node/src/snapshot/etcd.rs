@@ -5,7 +5,7 @@ use super::error::Error;
 use bytes::Bytes;
 use quorate_api::authpb::permission::Type;
 use quorate_api::{authpb, mvccpb};
-use quorate_kv::auth::{AuthStatus, Permission, User};
+use quorate_kv::auth::{AuthStatus, Permission, ROOT, User, merged};
 use quorate_kv::{Imported, Interval, KeyValue, LeaseId, Revision};
 use std::fs::File;
 
@@ -91,6 +91,7 @@ fn read_auth(database: &mut Database, take: Take<'_>) -> Result<(), Error> {
         Ok(())
     })?;
     take(Imported::Auth(status))?;
+    let mut has_root = false;
     database.each("authUsers", &mut |name, row| {
         let user: authpb::User = decode(row)?;
         let has_password = !user.options.unwrap_or_default().no_password;
@@ -99,6 +100,7 @@ fn read_auth(database: &mut Database, take: Take<'_>) -> Result<(), Error> {
             since: status.revision,
             roles: user.roles.into_iter().collect(),
         };
+        has_root |= name == ROOT && user.roles.contains(ROOT);
         take(Imported::User(text(&name)?, user))
     })?;
     database.each("authRoles", &mut |name, row| {
@@ -111,8 +113,17 @@ fn read_auth(database: &mut Database, take: Take<'_>) -> Result<(), Error> {
                 interval: Interval::from_wire(it.key, it.range_end),
             }
         });
-        take(Imported::Role(text(&name)?, permissions.collect()))
+        // etcd can list a key range twice, and old versions accepted empty ones.
+        let granted = permissions.filter(|it| it.interval.contains(it.interval.start()));
+        let mut granted = merged(&Vec::from_iter(granted));
+        granted.sort_by(|one, other| one.interval.start().cmp(other.interval.start()));
+        take(Imported::Role(text(&name)?, granted))
     })?;
+    if status.enabled && !has_root {
+        return Err(Error::Damaged(
+            "auth is enabled, but there is no root user with the root role",
+        ));
+    }
     Ok(())
 }
 

@@ -49,6 +49,8 @@ pub struct Machine {
     /// What the next process is started with; `None`: nothing is to run here.
     pub program: Mutex<Option<Program>>,
     pub binary: Mutex<Binary>,
+    /// The identity of the calls of [`Machine::ask`].
+    pub caller: Mutex<Caller>,
     pub harm: Mutex<Harm>,
     pub trap: Mutex<Option<Trap>>,
     pub recording: Mutex<Recording>,
@@ -121,6 +123,7 @@ impl Machine {
             threads: Arc::clone(threads),
             program: Mutex::default(),
             binary: Mutex::default(),
+            caller: Mutex::new(Caller::UNKNOWN),
             harm: Mutex::default(),
             trap: Mutex::default(),
             recording: Mutex::default(),
@@ -223,6 +226,7 @@ impl Machine {
                     watching_bytes_max: 16 << 10 << (seed % 8),
                     watch_crowd: 1 + (seed / 8 % 4) as usize,
                     watch_progress_ms: 300,
+                    bcrypt_cost: 4,
                     ..Config::of(config)
                 },
                 running.handle(),
@@ -440,11 +444,12 @@ impl Machine {
         wait_for(&mut answered, CALL_TIMEOUT)?.ok()
     }
 
-    /// As [`Machine::serve`], for a client without a name.
+    /// As [`Machine::serve`], for the client that does most of the work.
     pub fn ask<T: Send + 'static, F: Future<Output = T>>(
         &self,
         call: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Option<T> {
-        self.serve(|service| call(service.client(Caller::UNKNOWN)))
+        let caller = self.caller.lock().clone();
+        self.serve(|service| call(service.client(caller)))
     }
 }

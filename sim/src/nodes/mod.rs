@@ -20,6 +20,7 @@ mod machine;
 mod network;
 mod observer;
 mod options;
+mod permissions;
 mod revisions;
 mod threads;
 mod traps;
@@ -122,6 +123,12 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     let kubernetes = world.options.operator.then(|| Kubernetes::start(world));
     if kubernetes.is_none() {
         admin::start(world);
+    }
+    if world.options.has_auth {
+        for machine in &world.machines {
+            *machine.caller.lock() = permissions::caller("root");
+        }
+        world.spawn(permissions::run);
     }
     faults::start(world);
     clients::start(world);

@@ -64,6 +64,8 @@ pub struct Options {
     pub watchers: u64,
     /// Clients that hold leases.
     pub holders: u64,
+    /// Whether auth is enabled, and permissions are granted and revoked.
+    pub has_auth: bool,
     /// Whether machines run the current binary. Otherwise all stay at the first feature level.
     pub has_levels: bool,
     /// The longest pause between two upgrades or rollbacks, in ms; 0 for none.
@@ -105,6 +107,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "upgrades": upgrades_ms = 0;
+    "auth": has_auth = false;
     "crash-states": crash_states = false;
     "stop-questions": stop_questions = false;
     "watchers": watchers = 0;
@@ -140,6 +143,9 @@ const FIRST_WATCHED_SEED: u64 = 100_001;
 
 /// Earlier seeds stay at the first feature level for the same reason, as does one in eight others.
 const FIRST_UPGRADED_SEED: u64 = 1_000_001;
+
+/// Earlier seeds have no users, for the same reason.
+const FIRST_AUTH_SEED: u64 = 2_000_001;
 
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
@@ -178,6 +184,7 @@ impl Mixture for Options {
             crash_states: tape.chance(10),
             operator: seed.is_multiple_of(OPERATOR_EVERY),
             compares: false,
+            has_auth: false,
             has_levels: seed >= FIRST_UPGRADED_SEED && seed % 8 != 6,
             upgrades_ms: 0,
             rollback_window_ms: 0,
@@ -226,6 +233,7 @@ impl Mixture for Options {
             options.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
             options.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
         }
+        options.has_auth = seed >= FIRST_AUTH_SEED && !options.operator && tape.chance(700);
         options
     }
 

@@ -11,6 +11,7 @@ mod generated;
 mod mask;
 mod moving;
 mod player;
+mod probes;
 mod rest;
 mod script;
 
@@ -102,6 +103,13 @@ fn compare(
     }
     if "moving".contains(filter) {
         commands += moving::run(etcdctl, [etcd, quorate], dir, BASE_PORT)?;
+    }
+    if "auth-matrix".contains(filter) {
+        commands += probes::auth([etcd, quorate], dir, BASE_PORT)?;
+    }
+    // It takes two minutes, so it runs only when it is named.
+    if filter == "go-client" {
+        commands += probes::go_client([etcd, quorate], dir, BASE_PORT)?;
     }
     Ok((commands, different))
 }

@@ -58,6 +58,7 @@ pub fn entries(tree: &Path) -> Result<Entries> {
 
 /// Returns the condition types that a file lists, and the reasons that follow a status in it.
 fn conditions(code: &str) -> Vec<String> {
+    let code = Vec::from_iter(code.split_whitespace()).join(" ");
     let types = code
         .split("const TYPES")
         .nth(1)

@@ -53,6 +53,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "quorate-operator",
         ],
     ),
+    (
+        "quorate-fuzz",
+        &[
+            "quorate-raft",
+            "quorate-api",
+            "quorate-base",
+            "quorate-storage",
+            "quorate-kv",
+            "quorate-member",
+            "quorate-node",
+        ],
+    ),
     ("quorate-support", &[]),
     ("e2e", &["quorate-support"]),
     ("xtask", &["quorate-support"]),

@@ -91,6 +91,16 @@ pub fn tools() -> Result<Tools> {
     })
 }
 
+/// Builds the client that `probe.go` describes if it is missing, and returns its path.
+pub fn probe() -> Result<PathBuf> {
+    let program = Program {
+        name: "etcd-probe",
+        require: format!("go.etcd.io/etcd/etcdctl/v3 v{VERSION}"),
+        main: include_str!("probe.go"),
+    };
+    build(&go::cache()?, &program)
+}
+
 /// The path of a program, which is built unless it is there.
 fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
     // The version is part of the folder, so that a new one is built and an old one is not used.

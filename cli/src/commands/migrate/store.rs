@@ -14,9 +14,11 @@ use crate::login::Channel;
 pub const ALL: Bytes = Bytes::from_static(&[0]);
 /// Stands in an unfinished copy, and names its source. It is never copied itself.
 pub const MARKER: Bytes = Bytes::from_static(b"\0quorate/migrate");
-/// Pages grow up to these: etcd counts all remaining keys for each.
+/// Keys are listed in large pages, because etcd counts all remaining keys for each request.
+const LISTED_KEYS_MAX: i64 = 16_384;
+/// Values are fetched for a few listed keys at a time, because their sizes are not known before.
+const FETCHED_KEYS_MAX: i64 = 64;
 const PAGE_BYTES: usize = 8 << 20;
-const PAGE_KEYS_MAX: i64 = 16_384;
 const RETRIES_MAX: u32 = 3;
 
 pub struct Store {
@@ -80,54 +82,98 @@ impl Store {
 
 /// All keys at one revision, in order.
 pub struct Scan {
-    page: std::vec::IntoIter<KeyValue>,
-    rest: Option<pb::RangeRequest>,
+    revision: i64,
+    /// Where the next listing starts, or `None` after the last one.
+    unlisted: Option<Bytes>,
+    listed: std::vec::IntoIter<KeyValue>,
+    fetched: std::vec::IntoIter<KeyValue>,
+    list_limit: i64,
+    fetch_limit: i64,
 }
 
 impl Scan {
     pub fn at(revision: i64) -> Self {
-        let rest = pb::RangeRequest {
-            key: ALL,
-            range_end: ALL,
-            limit: 16,
-            revision,
-            ..Default::default()
-        };
         Self {
-            page: Vec::new().into_iter(),
-            rest: Some(rest),
+            revision,
+            unlisted: Some(ALL),
+            listed: Vec::new().into_iter(),
+            fetched: Vec::new().into_iter(),
+            list_limit: 16,
+            fetch_limit: 4,
         }
     }
 
     pub async fn next(&mut self, store: &mut Store) -> Result<Option<KeyValue>, Failure> {
         loop {
-            if let Some(kv) = self.page.find(|kv| kv.key != MARKER) {
+            if let Some(kv) = self.fetched.find(|kv| kv.key != MARKER) {
                 return Ok(Some(kv));
             }
-            let Some(request) = self.rest.take() else {
-                return Ok(None);
-            };
-            let page = store.range(request.clone()).await?;
-            let bytes: usize = page
-                .kvs
-                .iter()
-                .map(|kv| kv.key.len() + kv.value.len())
-                .sum();
-            let limit = if bytes < PAGE_BYTES {
-                request.limit * 2
+            let keys = Vec::from_iter(self.listed.by_ref().take(self.fetch_limit as usize));
+            if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
+                let page = store
+                    .range(self.request(first.key.clone(), after(last)))
+                    .await?;
+                self.fetch_limit = next_limit(self.fetch_limit, &page.kvs, FETCHED_KEYS_MAX);
+                self.fetched = page.kvs.into_iter();
+            } else if let Some(start) = self.unlisted.take() {
+                let (keys_only, limit) = (true, self.list_limit);
+                let page = store
+                    .range(pb::RangeRequest {
+                        keys_only,
+                        limit,
+                        ..self.request(start, ALL)
+                    })
+                    .await?;
+                self.list_limit = next_limit(limit, &page.kvs, LISTED_KEYS_MAX);
+                self.unlisted = page.kvs.last().filter(|_| page.more).map(after);
+                self.listed = page.kvs.into_iter();
             } else {
-                request.limit / 2
-            };
-            self.rest = page
-                .kvs
-                .last()
-                .filter(|_| page.more)
-                .map(|last| pb::RangeRequest {
-                    key: [&last.key[..], &[0]].concat().into(),
-                    limit: limit.clamp(1, PAGE_KEYS_MAX),
-                    ..request
-                });
-            self.page = page.kvs.into_iter();
+                return Ok(None);
+            }
         }
+    }
+
+    fn request(&self, key: Bytes, range_end: Bytes) -> pb::RangeRequest {
+        pb::RangeRequest {
+            key,
+            range_end,
+            revision: self.revision,
+            ..Default::default()
+        }
+    }
+}
+
+/// Returns the smallest key after this one.
+fn after(kv: &KeyValue) -> Bytes {
+    [&kv.key[..], &[0]].concat().into()
+}
+
+/// Returns how many keys of the size of those in `page` fill a page. The limit at most doubles.
+fn next_limit(limit: i64, page: &[KeyValue], limit_max: i64) -> i64 {
+    let bytes: usize = page.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+    let fitting = PAGE_BYTES * page.len() / bytes.max(1);
+    i64::try_from(fitting)
+        .unwrap_or(i64::MAX)
+        .clamp(1, limit_max.min(2 * limit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_grow_for_small_values_and_shrink_at_once_for_large_ones() {
+        let page = |bytes| {
+            vec![
+                KeyValue {
+                    value: vec![0; bytes].into(),
+                    ..KeyValue::default()
+                };
+                64
+            ]
+        };
+        assert_eq!(next_limit(4, &page(10), FETCHED_KEYS_MAX), 8);
+        assert_eq!(next_limit(64, &page(10), FETCHED_KEYS_MAX), 64);
+        assert_eq!(next_limit(64, &page(1 << 20), FETCHED_KEYS_MAX), 8);
     }
 }

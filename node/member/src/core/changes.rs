@@ -97,7 +97,7 @@ impl Core {
             return Err(Held::Refused(CallRefusal::TooManyLearners));
         }
         // A membership that the log cannot store would stop the leader.
-        if self.members.len() >= MEMBERSHIP_IDS_MAX {
+        if self.members.len() >= MEMBERSHIP_IDS_MAX || self.store().reader().members().is_full() {
             return Err(Held::Refused(CallRefusal::Invalid));
         }
         let change = if learner {

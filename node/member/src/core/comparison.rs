@@ -60,13 +60,12 @@ impl Core {
         }
         let (applied, digest) = (self.applied(), self.store.digest());
         self.comparison.note(applied.index, digest);
-        let Comparison { recent, asked, .. } = &mut self.comparison;
-        for (by, (index, theirs)) in asked.extract_if(.., |_, (index, _)| *index <= applied.index) {
-            if let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) {
-                let is_equal = recent[at].1 == theirs;
-                let answer = PeerMessage::Compared { is_equal };
-                self.effects.send.push((by, answer));
-            }
+        let asked = self
+            .comparison
+            .asked
+            .extract_if(.., |_, (index, _)| *index <= applied.index);
+        for (by, (index, theirs)) in Vec::from_iter(asked) {
+            self.answer_comparison(by, index, theirs);
         }
         let is_due = self
             .comparison
@@ -81,6 +80,21 @@ impl Core {
             let peers = self.connected.keys();
             let questions = peers.map(|peer| (*peer, PeerMessage::Compare { index, digest }));
             self.effects.send.extend(questions);
+        }
+    }
+
+    /// A member that lags asks about digests that its peers no longer keep. They ask it in return,
+    /// and it learns the result by answering.
+    fn answer_comparison(&mut self, by: u64, index: LogIndex, theirs: u64) {
+        let recent = &self.comparison.recent;
+        let Ok(at) = recent.binary_search_by_key(&index, |(index, _)| *index) else {
+            let (index, digest) = (self.applied().index, self.store.digest());
+            return self.send(by, PeerMessage::Compare { index, digest });
+        };
+        let is_equal = recent[at].1 == theirs;
+        self.send(by, PeerMessage::Compared { is_equal });
+        if !is_equal || self.comparison.awaited.contains(&by) {
+            self.compared(by, is_equal);
         }
     }
 

@@ -109,7 +109,9 @@ impl Core {
     pub(super) fn follow_feature_level(&mut self) {
         let level = self.store.feature_level();
         if level > self.levels.current {
-            tracing::info!(%level, "the feature level has risen; older versions can no longer run");
+            if !self.levels.is_new_cluster {
+                tracing::info!(%level, "the feature level has risen; older versions cannot run");
+            }
             self.levels.current = level;
             self.levels.is_new_cluster = false;
             self.effects.feature_level = Some(level);
@@ -180,13 +182,16 @@ impl Core {
         if highest? <= current {
             return Some(Ok(()));
         }
+        let own_version = &self.config.capabilities.version;
         let obstacle = self.member_ids().find_map(|id| {
             let is_connected = id == self.id() || self.connected.contains_key(&id);
             let why = match self.capabilities(id).filter(|_| is_connected) {
                 None => "is not connected. Start it, or remove it from the cluster".to_owned(),
+                Some(it) if it.max_level <= current && it.version == *own_version => {
+                    "has --max-feature-level. Restart it without that flag".to_owned()
+                }
                 Some(it) if it.max_level <= current => format!(
-                    "runs version {} and supports levels up to {}. Upgrade it, or remove its \
-                     --max-feature-level flag",
+                    "runs version {} and supports levels up to {}. Upgrade it",
                     it.version, it.max_level
                 ),
                 Some(_) => return None,

@@ -11,6 +11,7 @@ use crate::core::lease_timers::LeaseTimers;
 use crate::peer::{LeaseQuestion, PeerMessage};
 use crate::reply::{Answer, Reply};
 use crate::types::RequestError;
+use quorate_kv::AlarmKind;
 use quorate_kv::{Command, LeaseId, LeaseOp, Op, RequestId};
 use quorate_raft::{EntryId, Term, mark};
 use std::collections::{BTreeMap, BTreeSet};
@@ -244,6 +245,15 @@ impl Core {
             return;
         }
         let (now_ms, reader) = (self.time.ms(), self.store.reader());
+        // An expiry deletes keys, and this leader may be the damaged member. The timers stay due.
+        if reader
+            .alarms()
+            .iter()
+            .any(|it| it.kind == AlarmKind::Corrupt)
+        {
+            self.leases.has_backlog = false;
+            return;
+        }
         let Some(timers) = self.own_timers(self.raft.term()) else {
             return;
         };

@@ -6,6 +6,7 @@ use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
+use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_kv as kv;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub struct Shared {
     pub boot_nonce: u64,
     pub next_request: AtomicU64,
     pub request_bytes_max: usize,
+    pub inbox_refused: IntCounter,
     pub clock: Arc<dyn Clock>,
     pub volume: Volume,
 }

@@ -63,6 +63,7 @@ impl Running {
             is_watched: false.into(),
             feature_level: FeatureLevel::FIRST.0.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
+            inbox_refused: metrics.server.inbox_refused.clone(),
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),
             volume: Volume::new(Arc::clone(&env.disk), Arc::clone(&env.clock)),

@@ -1,4 +1,5 @@
-//! Fixtures that the tests of this crate share with the tests of the server.
+//! Fixtures that the tests of this crate share with the tests of the server and the fuzz targets.
 
+pub mod frames;
 pub mod pki;
 pub mod solo;

@@ -103,6 +103,10 @@ impl Solo {
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),
                 request_bytes_max: REQUEST_BYTES_MAX,
+                inbox_refused: crate::metrics::Metrics::default()
+                    .server
+                    .inbox_refused
+                    .clone(),
                 clock: Arc::clone(&clock),
                 volume: Volume::new(volume.door(), clock),
             }),

@@ -31,7 +31,7 @@ pub use frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES, put_fram
 pub use hello::{Hello, HelloReply, Purpose};
 pub use quorate_base::codec::DecodeError;
 pub use sender::Sent;
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 pub(crate) use snapshot_message::SnapshotMessage;
 #[cfg(test)]
 pub(crate) use stream::PeerStream;

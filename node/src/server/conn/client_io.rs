@@ -6,6 +6,7 @@
 //! share one. What it still writes in pieces (the head of a larger frame, its rest) is put together
 //! here. Must not know: HTTP.
 
+use crate::service::budget::Transfer;
 use bytes::{Buf, Bytes};
 use std::io;
 use std::pin::Pin;
@@ -16,32 +17,61 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const GATHER_BYTES_MAX: usize = 32 << 10;
 /// Memory that a silent connection keeps for this.
 const KEPT_BYTES_MAX: usize = 4 << 10;
+/// The bytes that are read before the calls of the connection get a turn. It keeps a burst of small
+/// frames below the limits at which h2 assumes a flood.
+const READ_BYTES_MAX: usize = 48 << 10;
 
 pub struct ClientIo<S> {
     read: Bytes,
     /// Taken from the driver and not written yet; `poll_flush` writes it.
     unsent: Vec<u8>,
     sent: usize,
+    /// The bytes that were read since the reader last had to wait.
+    burst: usize,
+    sending: Transfer,
     inner: S,
 }
 
 impl<S> ClientIo<S> {
     /// Reads `read` first, then from `inner`.
-    pub fn new(read: Bytes, inner: S) -> Self {
+    pub fn new(read: Bytes, inner: S, sending: Transfer) -> Self {
         Self {
             read,
             unsent: Vec::new(),
             sent: 0,
+            burst: 0,
+            sending,
             inner,
         }
     }
+}
+
+/// Writes to the socket, and fails if the connection is evicted while the client does not read.
+fn write_unless_evicted(
+    socket: &mut (impl AsyncWrite + Unpin),
+    sending: &mut Transfer,
+    task: &mut Context<'_>,
+    bytes: &[u8],
+) -> Poll<io::Result<usize>> {
+    let Poll::Ready(written) = Pin::new(socket).poll_write(task, bytes)? else {
+        return sending
+            .poll_evicted(task)
+            .map(|()| Err(io::ErrorKind::TimedOut.into()));
+    };
+    sending.moved(written);
+    Poll::Ready(Ok(written))
 }
 
 impl<S: AsyncWrite + Unpin> ClientIo<S> {
     fn poll_unsent(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent < self.unsent.len() {
             let rest = &self.unsent[self.sent..];
-            let written = ready!(Pin::new(&mut self.inner).poll_write(task, rest))?;
+            let written = ready!(write_unless_evicted(
+                &mut self.inner,
+                &mut self.sending,
+                task,
+                rest
+            ))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -60,8 +90,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientIo<S> {
         task: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let burst = std::mem::take(&mut self.burst);
+        if burst >= READ_BYTES_MAX {
+            task.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         if self.read.is_empty() {
-            return Pin::new(&mut self.inner).poll_read(task, buffer);
+            let before = buffer.filled().len();
+            ready!(Pin::new(&mut self.inner).poll_read(task, buffer))?;
+            self.burst = burst + buffer.filled().len() - before;
+            return Poll::Ready(Ok(()));
         }
         let len = self.read.len().min(buffer.remaining());
         buffer.put_slice(&self.read[..len]);
@@ -81,7 +119,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
             return Poll::Ready(Ok(bytes.len()));
         }
         ready!(self.poll_unsent(task))?;
-        Pin::new(&mut self.inner).poll_write(task, bytes)
+        let Self { inner, sending, .. } = &mut *self;
+        write_unless_evicted(inner, sending, task, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -98,14 +137,21 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::service::budget::{Budget, Share};
+    use quorate_base::env::real::SystemClock;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    fn client_io<S>(read: Bytes, inner: S) -> ClientIo<S> {
+        let budget = Budget::new(1000, std::sync::Arc::new(SystemClock::new()));
+        ClientIo::new(read, inner, Transfer::new(&Share::new(&budget)))
+    }
 
     #[tokio::test]
     async fn bytes_read_while_looking_are_read_again() {
         let (mut client, server) = tokio::io::duplex(64);
         client.write_all(b"def").await.unwrap();
         drop(client);
-        let mut io = ClientIo::new(Bytes::from_static(b"abc"), server);
+        let mut io = client_io(Bytes::from_static(b"abc"), server);
         let mut text = String::new();
         io.read_to_string(&mut text).await.unwrap();
         assert_eq!(text, "abcdef");
@@ -138,7 +184,7 @@ mod tests {
 
     #[tokio::test]
     async fn small_writes_leave_together_and_large_ones_as_they_are() {
-        let mut io = ClientIo::new(Bytes::new(), Recorder::default());
+        let mut io = client_io(Bytes::new(), Recorder::default());
         for _ in 0..10 {
             io.write_all(&[1; 300]).await.unwrap();
         }
@@ -155,7 +201,7 @@ mod tests {
     #[tokio::test]
     async fn bytes_arrive_in_order_whatever_the_stream_takes_at_once() {
         let (mut client, server) = tokio::io::duplex(7);
-        let mut io = ClientIo::new(Bytes::new(), server);
+        let mut io = client_io(Bytes::new(), server);
         let sent: Vec<u8> = (0..200_u8).cycle().take(100_000).collect();
         let expected = sent.clone();
         let writer = tokio::spawn(async move {

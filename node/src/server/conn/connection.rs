@@ -19,7 +19,7 @@ use crate::server::http::gateway;
 use crate::server::http::reply::Payload;
 use crate::server::http::routes;
 use crate::server::http::routes::BodyError;
-use crate::service::budget::{Held, SMALL_BYTES};
+use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
 use crate::service::{Client, Status};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -182,7 +182,7 @@ where
         () = permit.closing().cancelled() => return,
     };
     if let Ok(Ok((protocol, read))) = found {
-        let io = ClientIo::new(read, io);
+        let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
         match protocol {
             Protocol::Http1 => {
                 Box::pin(http1(&connection, io, &permit)).await;
@@ -238,17 +238,24 @@ async fn sniff(io: &mut (impl AsyncRead + Unpin)) -> io::Result<(Protocol, Bytes
     }
 }
 
-async fn http2<S>(connection: &Connection, io: S, permit: &Permit)
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let streams = connection.context.config.max_concurrent_streams;
+fn http2_settings(streams: u32) -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
     builder
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADER_BYTES_MAX)
-        .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX));
+        .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX))
+        // Clients cancel many calls at once when a deadline passes. `ClientIo` limits how many
+        // frames are read before calls are accepted.
+        .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize);
+    builder
+}
+
+async fn http2<S>(connection: &Connection, io: S, permit: &Permit)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let builder = http2_settings(connection.context.config.max_concurrent_streams);
     let handshake = timeout(HEAD_TIMEOUT, builder.handshake::<_, Bytes>(io)).await;
     let Ok(Ok(mut http)) = handshake else {
         return;
@@ -276,6 +283,10 @@ where
                         // Exchanges take turns by themselves; tokio's budget is for the socket.
                         exchanges.push(unconstrained(exchange(connection, request, respond)));
                         moved = true;
+                    }
+                    Poll::Ready(Some(Err(error))) if is_flood(&error) => {
+                        connection.context.metrics.server.flooding_connections.inc();
+                        return Poll::Ready(false);
                     }
                     Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(false),
                     Poll::Pending => break,
@@ -306,6 +317,10 @@ where
         http.abrupt_shutdown(Reason::NO_ERROR);
         let _ = timeout(FAREWELL_TIMEOUT, poll_fn(|task| http.poll_closed(task))).await;
     }
+}
+
+fn is_flood(error: &h2::Error) -> bool {
+    error.is_library() && error.reason() == Some(Reason::ENHANCE_YOUR_CALM)
 }
 
 /// Ends when the client has not answered a ping in time.
@@ -348,16 +363,21 @@ async fn exchange(
     let Ok(mut stream) = respond.send_response(Response::from_parts(head, ()), false) else {
         return;
     };
-    let _ = send_payload(&mut stream, payload).await;
+    let _ = send_payload(&mut stream, &connection.client.unsent, payload).await;
 }
 
-async fn send_payload(stream: &mut SendStream<Bytes>, payload: Payload) -> Result<(), h2::Error> {
+async fn send_payload(
+    stream: &mut SendStream<Bytes>,
+    unsent: &Arc<Share>,
+    payload: Payload,
+) -> Result<(), h2::Error> {
     match payload {
         Payload::Whole(body) if body.len() <= SMALL_BYTES => return stream.send_data(body, true),
-        Payload::Whole(body) => send(stream, body).await?,
+        Payload::Whole(body) => send(stream, unsent, body).await?,
         Payload::Endless(mut pieces) => {
+            let mut transfer = Transfer::new(unsent);
             while let Some(Some(piece)) = while_open(stream, pieces.next()).await {
-                send_patiently(stream, piece).await?;
+                send_patiently(stream, &mut transfer, piece).await?;
             }
         }
     }
@@ -391,10 +411,8 @@ async fn plain(connection: &Connection, head: &request::Parts, body: Pieces) -> 
     let answer = routes::answer(connection, head, body).await;
     answer.map(|payload| match payload {
         Payload::Whole(body) => Payload::Whole(connection.count(body)),
-        Payload::Endless(pieces) => {
-            let unsent = Arc::clone(&connection.client.unsent);
-            Payload::Endless(pieces.map(move |piece| unsent.count(piece)).boxed())
-        }
+        // Streams count each response as a whole, before they cut it into pieces.
+        endless @ Payload::Endless(_) => endless,
     })
 }
 

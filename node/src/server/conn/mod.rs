@@ -9,6 +9,7 @@ pub mod connection;
 pub mod connection_limit;
 pub mod listeners;
 pub mod monitor_port;
+pub mod read_ahead;
 pub mod receive;
 pub mod secure;
 pub mod socket;

@@ -4,7 +4,7 @@
 
 use super::connection::Connection;
 use crate::service::Status;
-use crate::service::budget::{Held, Share};
+use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, Stream, StreamExt};
 use h2::RecvStream;
@@ -24,10 +24,9 @@ use tokio::time::{Instant, timeout_at};
 const OPEN_REQUEST_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 128;
 
-/// How long a client may be as slow as it likes. From then on it must have kept this pace on
-/// average, in either direction: half a megabit a second.
+/// How long a client may be as slow as it likes. From then on it must have kept a pace of
+/// [`PACE_BYTES_PER_S`] on average, in either direction.
 const PATIENCE: Duration = Duration::from_secs(30);
-const PACE_BYTES_PER_S: usize = 64 << 10;
 
 /// When a client that began then must have moved more than so many bytes.
 pub fn due(began: Instant, moved: usize) -> Instant {
@@ -62,25 +61,27 @@ where
     let _unfinished = connection.unfinished();
     let head_bytes = headers.values().map(|value| HEADER_BYTES + value.len());
     let open_bytes = OPEN_REQUEST_BYTES + head_bytes.sum::<usize>();
-    let mut held = connection
-        .client
-        .received
-        .hold(open_bytes)
-        .ok_or(Unreceived::NoRoom)?;
+    let share = &connection.client.received;
+    let (mut held, mut transfer) = (share.nothing(), Transfer::new(share));
+    if !held.grow_or_evict(open_bytes).await {
+        return Err(Unreceived::NoRoom.into());
+    }
     let began = Instant::now();
     let mut whole = Vec::new();
     let mut whole_max = usize::MAX;
     loop {
-        let frame = match timeout_at(due(began, whole.len()), body.frame()).await {
-            Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(error))) => return Err(Unreceived::Broken(error.to_string()).into()),
-            Ok(None) => return Ok((whole.into(), held)),
-            Err(_) => return Err(Unreceived::TooSlow.into()),
+        let next = transfer.unless_evicted(body.frame());
+        let frame = match timeout_at(due(began, whole.len()), next).await {
+            Ok(Some(Some(Ok(frame)))) => frame,
+            Ok(Some(Some(Err(error)))) => return Err(Unreceived::Broken(error.to_string()).into()),
+            Ok(Some(None)) => return Ok((whole.into(), held)),
+            Ok(None) | Err(_) => return Err(Unreceived::TooSlow.into()),
         };
         // Trailers of a request mean nothing to us.
         let Ok(piece) = frame.into_data() else {
             continue;
         };
+        transfer.moved(piece.len());
         if whole.is_empty() && body.is_end_stream() {
             bytes_max(&piece)?;
             return Ok((piece, held));
@@ -89,7 +90,7 @@ where
         let needed = whole.len() + piece.len();
         let capacity = needed.next_power_of_two().min(whole_max.max(needed));
         if capacity > whole.capacity() {
-            if !held.grow(capacity - whole.capacity()) {
+            if !held.grow_or_evict(capacity - whole.capacity()).await {
                 return Err(Unreceived::NoRoom.into());
             }
             whole.reserve_exact(capacity - whole.len());
@@ -111,21 +112,40 @@ where
     E: Display,
     F: FnMut(&[u8]) -> Result<Option<usize>, Status>,
 {
-    let state = (pieces.fuse(), BytesMut::new(), share.nothing(), first_len);
+    let state = (
+        pieces.fuse(),
+        BytesMut::new(),
+        share.nothing(),
+        Transfer::new(share),
+        first_len,
+    );
     stream::try_unfold(
         state,
-        |(mut pieces, mut buffer, mut held, mut first_len)| async move {
+        |(mut pieces, mut buffer, mut held, mut transfer, mut first_len)| async move {
             let len = loop {
                 if let Some(len) = first_len(&buffer)? {
                     break len;
                 }
-                match pieces.next().await {
-                    Some(Ok(piece)) if held.grow(piece.len()) => buffer.extend_from_slice(&piece),
-                    Some(Ok(_)) => return Err(Unreceived::NoRoom.into()),
-                    Some(Err(error)) => return Err(Unreceived::Broken(error.to_string()).into()),
+                // Between two messages, a stream may be silent for as long as it likes.
+                let next = match buffer.is_empty() {
+                    true => pieces.next().await,
+                    false => transfer
+                        .unless_evicted(pieces.next())
+                        .await
+                        .ok_or(Unreceived::TooSlow)?,
+                };
+                let piece = match next
+                    .map(|it| it.map_err(|error| Unreceived::Broken(error.to_string())))
+                {
+                    Some(piece) => piece?,
                     None if buffer.is_empty() => return Ok(None),
                     None => break buffer.len(),
+                };
+                transfer.moved(piece.len());
+                if !held.grow_or_evict(piece.len()).await {
+                    return Err(Unreceived::NoRoom.into());
                 }
+                buffer.extend_from_slice(&piece);
             };
             held.shrink(len);
             let message = buffer.split_to(len).freeze();
@@ -133,7 +153,7 @@ where
                 // A small rest, which is all that is counted, would keep the whole allocation.
                 buffer = BytesMut::from(&buffer[..]);
             }
-            Ok(Some((message, (pieces, buffer, held, first_len))))
+            Ok(Some((message, (pieces, buffer, held, transfer, first_len))))
         },
     )
 }

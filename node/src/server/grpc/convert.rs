@@ -25,6 +25,7 @@ pub fn header(member: &MemberStatus, revision: Revision) -> pb::ResponseHeader {
     }
 }
 
+/// Converts the request of `Range`.
 pub fn range(request: pb::RangeRequest) -> RangeRequest {
     RangeRequest {
         interval: Interval::from_wire(request.key, request.range_end),
@@ -42,6 +43,7 @@ pub fn range(request: pb::RangeRequest) -> RangeRequest {
     }
 }
 
+/// Converts the request of `Put`.
 pub fn put(request: pb::PutRequest) -> Put {
     Put {
         key: request.key,
@@ -53,6 +55,7 @@ pub fn put(request: pb::PutRequest) -> Put {
     }
 }
 
+/// Converts the request of `DeleteRange`.
 pub fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRange {
     DeleteRange {
         interval: Interval::from_wire(request.key, request.range_end),

@@ -186,7 +186,7 @@ async fn maintenance(
         }
         Rpc::Status => {
             let _: pb::StatusRequest = decode(message)?;
-            encode(&convert::standing(&call.status().await?))
+            encode(&convert::standing(&call.settled_status().await?))
         }
         Rpc::Defragment => {
             let _: pb::DefragmentRequest = decode(message)?;

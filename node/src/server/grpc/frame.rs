@@ -7,14 +7,14 @@
 use super::protobuf::FRAME_HEADER_BYTES;
 use crate::server::conn::connection::Connection;
 use crate::server::conn::receive::{RequestBody, Unreceived, due, receive, split};
-use crate::service::budget::Held;
+use crate::service::budget::{Held, Share, Transfer};
 use crate::service::{Code, Status, errors};
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, TryStreamExt};
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use http_body_util::BodyExt;
 use std::future::poll_fn;
 use std::io::Read;
 use std::sync::Arc;
@@ -39,14 +39,13 @@ pub fn messages(mut frames: &[u8]) -> impl Iterator<Item = &[u8]> {
 pub fn read_messages(
     connection: &Connection,
     headers: &HeaderMap,
-    body: RecvStream,
+    pieces: BoxStream<'static, Result<Bytes, h2::Error>>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + use<> {
     let (bytes_max, encoding) = (
         connection.context.receive_bytes_max(),
         check_encoding(headers),
     );
     let share = Arc::clone(&connection.client.received);
-    let pieces = RequestBody::new(body).into_data_stream();
     let frames = split(pieces, &share, move |so_far| {
         Ok(announced(so_far, bytes_max)?.filter(|len| *len <= so_far.len()))
     });
@@ -236,38 +235,62 @@ fn escape(text: &str) -> String {
     escaped
 }
 
-/// Sends `bytes` as the client's window allows.
-pub async fn send(stream: &mut SendStream<Bytes>, mut bytes: Bytes) -> Result<(), h2::Error> {
-    let (began, whole) = (Instant::now(), bytes.len());
+/// Sends `bytes` as the client's window allows. The stream is reset if the client is too slow.
+pub async fn send(
+    stream: &mut SendStream<Bytes>,
+    unsent: &Arc<Share>,
+    mut bytes: Bytes,
+) -> Result<(), h2::Error> {
+    let (began, whole, mut transfer) = (Instant::now(), bytes.len(), Transfer::new(unsent));
     while !bytes.is_empty() {
-        stream.reserve_capacity(bytes.len());
         let due = due(began, whole - bytes.len());
-        let capacity = poll_fn(|task| stream.poll_capacity(task));
-        let len = match timeout_at(due, capacity).await {
-            Ok(Some(len)) => len?.min(bytes.len()),
-            Ok(None) => return Err(Reason::CANCEL.into()),
-            Err(_) => {
-                stream.send_reset(Reason::CANCEL);
-                return Err(Reason::CANCEL.into());
-            }
-        };
-        stream.send_data(bytes.split_to(len), false)?;
+        match timeout_at(due, send_some(stream, &mut transfer, &mut bytes)).await {
+            Ok(Some(sent)) => sent?,
+            // Unlike REFUSED_STREAM, this does not make a client repeat a write.
+            Ok(None) | Err(_) => return reset(stream, Reason::CANCEL),
+        }
     }
     Ok(())
 }
 
-/// As [`send`], for as long as it takes: a watcher may stop reading, and go on later.
+/// Like [`send`], but a watcher may stop reading for as long as no other client needs its memory.
 pub async fn send_patiently(
     stream: &mut SendStream<Bytes>,
+    transfer: &mut Transfer,
     mut bytes: Bytes,
 ) -> Result<(), h2::Error> {
     while !bytes.is_empty() {
-        stream.reserve_capacity(bytes.len());
-        let capacity = poll_fn(|task| stream.poll_capacity(task)).await;
-        let len = capacity.ok_or(Reason::CANCEL)??.min(bytes.len());
-        stream.send_data(bytes.split_to(len), false)?;
+        // gRPC clients report this reason as `Unavailable`, after which they resume their watches.
+        let sent = send_some(stream, transfer, &mut bytes).await;
+        sent.unwrap_or_else(|| reset(stream, Reason::REFUSED_STREAM))?;
     }
     Ok(())
+}
+
+/// Sends the start of `bytes`. Returns `None` if the transfer is evicted first.
+async fn send_some(
+    stream: &mut SendStream<Bytes>,
+    transfer: &mut Transfer,
+    bytes: &mut Bytes,
+) -> Option<Result<(), h2::Error>> {
+    stream.reserve_capacity(bytes.len());
+    let capacity = transfer
+        .unless_evicted(poll_fn(|task| stream.poll_capacity(task)))
+        .await?;
+    Some(
+        capacity
+            .unwrap_or(Err(Reason::CANCEL.into()))
+            .and_then(|len| {
+                let piece = bytes.split_to(len.min(bytes.len()));
+                transfer.moved(piece.len());
+                stream.send_data(piece, false)
+            }),
+    )
+}
+
+fn reset(stream: &mut SendStream<Bytes>, reason: Reason) -> Result<(), h2::Error> {
+    stream.send_reset(reason);
+    Err(reason.into())
 }
 
 /// `None` when the client leaves first.

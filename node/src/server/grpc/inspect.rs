@@ -6,7 +6,7 @@ use super::methods::InspectRpc;
 use super::protobuf::{decode, encode};
 use crate::server::context::Context;
 use crate::server::http::info;
-use crate::service::{Call, Code, ListedClaim, ListedLease, Rights, SlowRequest, Status};
+use crate::service::{Call, ListedClaim, ListedLease, Rights, SlowRequest, Status};
 use bytes::Bytes;
 use quorate_api::document::Document;
 use quorate_api::inspect::v1 as pb;
@@ -35,9 +35,7 @@ pub async fn answer(
                 revision: Revision(it.revision),
                 ..RangeRequest::new(Interval::Key(it.key))
             };
-            let found = call.range(request, |mut found, _| found.kvs.pop()).await?;
-            let found = found.ok_or_else(|| Status::new(Code::NotFound, "quorate: no such key"))?;
-            call.offload(move || encode(&render(&found))).await
+            call.render(request, |found| encode(&render(found))).await
         }
         InspectRpc::Leases => {
             let it: pb::LeasesRequest = decode(message)?;

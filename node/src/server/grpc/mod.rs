@@ -22,7 +22,8 @@ mod upgrade;
 pub mod watch_wire;
 
 use crate::server::conn::connection::Connection;
-use crate::service::budget::SMALL_BYTES;
+use crate::server::conn::read_ahead::read_ahead;
+use crate::service::budget::{SMALL_BYTES, Transfer};
 use crate::service::{ApiVersion, Code, Status, Terms, errors};
 use bytes::Bytes;
 use frame::{
@@ -37,6 +38,7 @@ use methods::{Kind, Method, Rpc, unknown};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
+use streams::Requests;
 
 const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
@@ -202,12 +204,28 @@ async fn streamed(
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
 ) -> Result<Code, Status> {
+    if method.kind != Kind::BidiStream {
+        let request = read_message(connection, &headers, body).await?.bytes;
+        let requests = stream::iter([Ok(request)]).boxed();
+        return respond_to(connection, method, headers, requests, respond).await;
+    }
+    let (pieces, receive) = read_ahead(body);
+    let requests = read_messages(connection, &headers, pieces).boxed();
+    tokio::select! {
+        biased;
+        never = receive => match never {},
+        ended = respond_to(connection, method, headers, requests, respond) => ended,
+    }
+}
+
+async fn respond_to(
+    connection: &Connection,
+    method: &Method,
+    headers: HeaderMap,
+    requests: Requests,
+    respond: &mut SendResponse<Bytes>,
+) -> Result<Code, Status> {
     let metrics = &connection.context.metrics.server;
-    let requests = if method.kind == Kind::BidiStream {
-        read_messages(connection, &headers, body).boxed()
-    } else {
-        stream::iter([Ok(read_message(connection, &headers, body).await?.bytes)]).boxed()
-    };
     let (received, bytes) = (
         method.counters.received.clone(),
         metrics.client_received_bytes.clone(),
@@ -241,6 +259,7 @@ async fn streamed(
         return Ok(Code::Cancelled);
     };
     let mut turns = (0..UNASKED_SENDS_MAX).cycle();
+    let mut transfer = Transfer::new(&connection.client.unsent);
     let status = loop {
         let frames = match while_open(&mut stream, answers.try_next()).await {
             Some(Ok(Some(frames))) => frames,
@@ -256,7 +275,7 @@ async fn streamed(
         let sent = if frames.len() <= SMALL_BYTES / UNASKED_SENDS_MAX && turns.next() != Some(0) {
             stream.send_data(frames, false)
         } else {
-            send_patiently(&mut stream, connection.count(frames)).await
+            send_patiently(&mut stream, &mut transfer, connection.count(frames)).await
         };
         if sent.is_err() {
             failures("send").inspect(|it| it.inc());
@@ -298,7 +317,12 @@ async fn answer(connection: &Connection, respond: &mut SendResponse<Bytes>, fram
         return;
     };
     let sent = if frame.len() > SMALL_BYTES {
-        send(&mut stream, connection.count(frame)).await
+        send(
+            &mut stream,
+            &connection.client.unsent,
+            connection.count(frame),
+        )
+        .await
     } else {
         stream.send_data(frame, false)
     };

@@ -4,6 +4,7 @@ use super::frame::{send, trailers};
 use super::refuse;
 use crate::server::conn::connection::Connection;
 use crate::server::conn::receive::RequestBody;
+use crate::service::budget::Transfer;
 use crate::service::{Code, Status, errors};
 use bytes::Bytes;
 use h2::RecvStream;
@@ -72,9 +73,15 @@ pub async fn serve(
     else {
         return Code::Cancelled;
     };
-    while let Some(frame) = body.frame().await {
+    // An idle stream keeps its reservation, so it can be evicted.
+    let unsent = &connection.client.unsent;
+    while let Some(frame) = Transfer::new(unsent)
+        .unless_evicted(body.frame())
+        .await
+        .flatten()
+    {
         let sent = match frame.map(Frame::into_data) {
-            Ok(Ok(data)) => send(&mut stream, data).await,
+            Ok(Ok(data)) => send(&mut stream, unsent, data).await,
             Ok(Err(frame)) => match frame.into_trailers() {
                 Ok(trailers) => {
                     let code = code_of(&trailers);

@@ -53,12 +53,19 @@ impl Streamed {
         if rpc == Rpc::HealthWatch {
             return Ok(unless(this.health(only(&mut requests).await?), stopped));
         }
+        this.client.call(terms).await_start().await?;
+        if rpc == Rpc::Snapshot {
+            // A learner serves it, and it is needed most when there is no leader.
+            return Ok(unless(
+                this.snapshot(only(&mut requests).await?).await?,
+                stopped,
+            ));
+        }
         let leader_lost = this.client.call(terms).open_stream()?;
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,
             Rpc::LeaseKeepAlive => this.keep_alive(requests),
             Rpc::RangeStream => this.range(only(&mut requests).await?)?,
-            Rpc::Snapshot => this.snapshot(only(&mut requests).await?).await?,
             Rpc::Observe => this.observe(only(&mut requests).await?),
             _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
         };
@@ -103,15 +110,25 @@ impl Streamed {
             {
                 messages.push(message);
             }
-            let answers = future::join_all(messages.into_iter().map(|it| this.renew(it))).await;
+            let client = this.client.revalidated().await;
+            let answers =
+                future::join_all(messages.into_iter().map(|it| this.renew(&client, it))).await;
+            drop(client);
             Some((stream::iter(answers), (this, requests)))
         });
         batches.flatten().boxed()
     }
 
-    async fn renew(&self, message: Result<Bytes, Status>) -> Result<Bytes, Status> {
+    async fn renew(
+        &self,
+        client: &Client,
+        message: Result<Bytes, Status>,
+    ) -> Result<Bytes, Status> {
         let pb::LeaseKeepAliveRequest { id } = decode(message?)?;
-        let (revision, ttl) = self.call().keep_alive(LeaseId(id)).await?;
+        let (revision, ttl) = client
+            .call(Terms::default())
+            .keep_alive(LeaseId(id))
+            .await?;
         let (header, ttl) = (self.header(revision), ttl.unwrap_or(0).cast_signed());
         encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
     }

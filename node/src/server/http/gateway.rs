@@ -23,6 +23,7 @@ use prost_reflect::{
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::future::ready;
+use std::sync::Arc;
 
 /// A longer message is turned into JSON away from the threads that serve.
 const SHORT_BYTES: usize = 64 << 10;
@@ -86,6 +87,8 @@ async fn unary(
         held: Some(held),
     };
     let frame = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
+    // It may wait for a thread.
+    let frame = connection.count(frame);
     let is_short = frame.len() <= SHORT_BYTES;
     let convert = move || to_json(&described.output(), &frame, ["", ""]);
     let json = if is_short {
@@ -124,7 +127,7 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
     let call = |messages| {
         let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
-        reply::until_error(lines.boxed(), error_line).map(|line| connection.count(line))
+        reply::until_error(lines.boxed(), error_line)
     };
     websocket::serve(head, call).await
 }
@@ -155,7 +158,9 @@ async fn lines<E: Display + Send + 'static>(
     let requests = stream::iter(first.map(Ok)).chain(requests).boxed();
     let answers = connection.open(method.rpc, metadata, requests).await?;
     let lines = answers.map(move |frames| to_json(&output, &frames?, ["{\"result\":", "}\n"]));
-    let lines = lines.map_ok(|all| {
+    let unsent = Arc::clone(&connection.client.unsent);
+    let lines = lines.map_ok(move |all| {
+        let all = unsent.count(all);
         let each = all.split_inclusive(|byte| *byte == b'\n');
         stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>())
     });

@@ -6,13 +6,11 @@
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::reply::{self, KeyValueJson, Payload, Problem, unless};
 use crate::server::percent;
-use crate::service::{Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse};
-use bytes::Bytes;
+use crate::service::{Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse, errors};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
 use quorate_kv::{Interval, Revision};
 use serde_json::json;
-use std::future::ready;
 
 pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
     let watch = get(head, || read(head))?;
@@ -22,15 +20,34 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
         needs_leader: true,
         ..Terms::default()
     });
+    call.await_start().await?;
     let leader_lost = call.open_stream()?;
     let watches = call.watch_one(watch).await?;
-    let responses = stream::try_unfold(watches, |watches| async {
-        let batch = watches.next().await?.into_iter().map(Ok);
-        Ok::<_, Status>(Some((stream::iter(batch), watches)))
-    });
-    let messages = responses
-        .try_flatten()
-        .and_then(move |response| ready(show(&response, start).map(Bytes::from)));
+    if let Some(first) = call
+        .compact_revision()
+        .filter(|first| start.0 > 0 && start < *first)
+    {
+        // After a 200 that ends, a browser would reconnect forever.
+        return Err(Problem {
+            status: StatusCode::GONE,
+            message: compacted(first),
+            ..errors::COMPACTED.into()
+        });
+    }
+    let responses = stream::try_unfold(
+        (watches, client.clone()),
+        move |(watches, client)| async move {
+            let batch = watches.next().await?;
+            let shown = batch
+                .iter()
+                .map(|response| Ok(client.unsent.count(show(response, start)?.into())));
+            Ok::<_, Status>(Some((
+                stream::iter(Vec::from_iter(shown)),
+                (watches, client),
+            )))
+        },
+    );
+    let messages = responses.try_flatten();
     let payload = Payload::until_error(unless(messages.boxed(), leader_lost), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
         format!(
@@ -75,6 +92,10 @@ fn read(head: &request::Parts) -> Result<Watch, Problem> {
     Ok(watch)
 }
 
+fn compacted(first: Revision) -> String {
+    format!("the history begins at revision {first}: list the keys again, and watch from there")
+}
+
 fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {
     let events = match &response.news {
         WatchPayload::Events { events, .. } => events,
@@ -87,10 +108,7 @@ fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {
             return Err(Status::new(Code::Cancelled, "the watch was canceled"));
         }
         WatchPayload::Compacted(first) => {
-            let text = format!(
-                "the history begins at revision {first}: list the keys again, and watch from there"
-            );
-            return Err(Status::new(Code::OutOfRange, text));
+            return Err(Status::new(Code::OutOfRange, compacted(*first)));
         }
     };
     let revisions = events.chunk_by(|a, b| a.event.kv.mod_revision == b.event.kv.mod_revision);

@@ -1,17 +1,18 @@
 //! The thread that reads each new revision once and hands its events to the live watchers. It runs
 //! while there are streams, and keeps their time as well.
 //!
-//! Whatever it cannot do cheaply, it leaves to the watchers concerned: they fall behind. A crowd of
-//! watchers is told at the pace at which clients can listen: what happens meanwhile shares the next
-//! response.
+//! If a revision is too expensive to hand out, the watchers concerned fall behind and read it
+//! themselves, within their connection's budget. The events of a large group of watchers are held
+//! back briefly, so that several revisions share a response. Other groups do not wait for that.
 
-use super::hub::Match;
-use super::types::SharedEvent;
+use super::groups::Match;
+use super::types::{EventList, SharedEvent};
 use crate::service::call::Service;
 use crate::service::errors::{self, Status};
 use bytes::Bytes;
-use quorate_base::env::threads::{sleep, wait_for};
+use quorate_base::env::threads::wait_for;
 use quorate_kv::{self as kv, Cursor, Event, Interval, Reader, Revision, Write};
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,8 +23,10 @@ const TICK_MS: u64 = 50;
 const BATCH_REVISIONS: usize = 64;
 /// A larger deletion is not turned into events for everybody.
 const DELETED_KEYS_MAX: u64 = 4096;
-/// No further revision joins a response of this size.
-const PARCEL_BYTES: usize = 64 << 10;
+/// The most memory for the events of one revision, and again for their previous values.
+const REVISION_BYTES_MAX: usize = 4 << 20;
+/// The most memory for the events that are held back.
+const HELD_BYTES_MAX: usize = 64 << 10;
 /// The pause after a crowd was told: for each of its watchers, and at most.
 const RESPONSE_US: u64 = 30;
 const PAUSE_US_MAX: u64 = 10_000;
@@ -36,6 +39,7 @@ pub struct Dispatcher {
     source: Option<(Arc<Reader>, Cursor)>,
     pub delivered: Revision,
     ticked_ms: u64,
+    held: HeldEvents,
 }
 
 impl Dispatcher {
@@ -47,24 +51,28 @@ impl Dispatcher {
             delivered: cursor.revision(),
             source: Some((reader, cursor)),
             ticked_ms: now_ms,
+            held: HeldEvents::default(),
         }
     }
 
     pub fn run(mut self) {
         loop {
             let serves = self.follow_state();
-            let mut batch = EventBatch::default();
-            let has_more = serves.is_ok() && self.dispatch_batch(&mut batch);
+            let has_more = serves.is_ok() && self.dispatch_batch();
+            let now_us = self.service.clock.monotonic_ns() / 1000;
+            if now_us >= self.held.due_us {
+                self.held.deliver(&self.service);
+            }
             if !self.finish_batch(&serves) {
                 return;
             }
             if !has_more {
-                if batch.crowd > 0 {
-                    let pause_us = (batch.crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
-                    sleep(Duration::from_micros(pause_us));
-                }
+                let wait_us = match self.held.lists.is_empty() {
+                    true => TICK_MS * 1000,
+                    false => self.held.due_us.saturating_sub(now_us),
+                };
                 let mut applied = pin!(self.service.handle.applied().notified());
-                wait_for(&mut applied, Duration::from_millis(TICK_MS));
+                wait_for(&mut applied, Duration::from_micros(wait_us));
             }
         }
     }
@@ -90,6 +98,7 @@ impl Dispatcher {
 
     /// The next revision is compacted or cannot be read. Each watcher finds that out by itself.
     fn skip_to_end(&mut self, reader: Arc<Reader>) {
+        self.held.deliver(&self.service);
         let (cursor, mut hub) = (reader.cursor_at_end(), self.service.hub.lock());
         hub.fall_behind_in(&ALL_KEYS, Revision(self.delivered.0 + 1));
         self.delivered = cursor.revision();
@@ -98,19 +107,18 @@ impl Dispatcher {
     }
 
     /// Returns whether more revisions may wait.
-    fn dispatch_batch(&mut self, batch: &mut EventBatch) -> bool {
+    fn dispatch_batch(&mut self) -> bool {
         let Some((reader, cursor)) = &mut self.source else {
             return false;
         };
         let mut outcome = Ok(true);
         for _ in 0..BATCH_REVISIONS {
-            outcome = batch.add_next(&self.service, cursor);
+            outcome = dispatch_next(&self.service, cursor, &mut self.held);
             if outcome != Ok(true) {
                 break;
             }
             self.delivered = cursor.revision();
         }
-        batch.deliver(&self.service);
         cursor.release();
         if outcome.is_err() {
             let reader = Arc::clone(reader);
@@ -122,16 +130,20 @@ impl Dispatcher {
     /// Reports progress and wakes the streams. Returns whether this thread is still needed.
     fn finish_batch(&mut self, serves: &Result<(), Status>) -> bool {
         let (service, now_ms) = (&self.service, self.service.now_ms());
+        let is_tick = now_ms >= self.ticked_ms + TICK_MS;
         service.with_hub(|hub| {
-            hub.answer_progress(self.delivered);
             if let Err(error) = serves {
                 hub.fail(error);
                 hub.position = None;
-            } else if now_ms >= self.ticked_ms + TICK_MS {
-                self.ticked_ms = now_ms;
-                hub.report_progress(self.delivered, now_ms, service.config.watch_progress_ms);
-                if hub.is_empty() {
-                    hub.position = None;
+            } else if self.held.lists.is_empty() {
+                // Progress must not overtake events that are held back.
+                hub.answer_progress(self.delivered, is_tick);
+                if is_tick {
+                    self.ticked_ms = now_ms;
+                    hub.report_progress(self.delivered, now_ms, service.config.watch_progress_ms);
+                    if hub.is_empty() {
+                        hub.position = None;
+                    }
                 }
             }
             service.handle.set_watched(hub.position.is_some());
@@ -140,100 +152,173 @@ impl Dispatcher {
     }
 }
 
-/// An event without and with its previous value, as far as somebody wants it so.
-type Variants = [Option<Arc<SharedEvent>>; 2];
-
-/// Whole revisions that are handed out together, in one response for each watcher.
+/// The events of large groups, which wait until the pause after their last response has passed.
 #[derive(Default)]
-struct EventBatch {
-    events: Vec<Variants>,
-    matches: Vec<Match>,
+struct HeldEvents {
+    lists: BTreeMap<u64, Vec<Arc<SharedEvent>>>,
     bytes: usize,
-    /// The most watchers that an event has had, of those that had a crowd.
+    /// The size of the largest group in `lists`.
     crowd: usize,
+    due_us: u64,
 }
 
-impl EventBatch {
-    /// Takes in the next revision; false when there is none. Nothing is read under the hub's lock.
-    fn add_next(&mut self, service: &Service, cursor: &mut Cursor) -> Result<bool, kv::Error> {
-        let Some(writes) = cursor.advance()? else {
-            return Ok(false);
-        };
-        let (revision, mut events, mut large) = (cursor.revision(), Vec::new(), Vec::new());
-        for write in writes {
-            match write {
-                Write::Key(event) => events.push(event),
-                Write::Range(range) if range.keys > DELETED_KEYS_MAX => large.push(range.interval),
-                Write::Range(range) => events.extend(cursor.expand(&range, &ALL_KEYS)),
-            }
-        }
-        if !large.is_empty() {
-            // Earlier revisions go before the replay.
-            self.deliver(service);
-        }
-        // Under one lock: a watcher that became live in between would miss the deletion.
-        let mut hub = service.hub.lock();
-        for interval in &large {
-            hub.fall_behind_in(interval, revision);
-        }
-        let matches = hub.matches(revision, &events);
-        drop(hub);
-        if matches.is_empty() {
-            return Ok(true);
-        }
-        let (first, watchers) = (self.events.len(), matches.len() / events.len());
-        self.events.extend(share(cursor, &events, &matches)?);
-        let added = self.events[first..].iter().flatten().flatten();
-        self.bytes += added.map(|it| it.event.bytes()).sum::<usize>();
-        self.matches.extend(matches.into_iter().map(|it| Match {
-            event: first + it.event,
-            ..it
-        }));
-        let is_crowded = watchers >= service.config.watch_crowd;
-        if is_crowded {
-            self.crowd = self.crowd.max(watchers);
-        }
-        if !is_crowded || self.bytes >= PARCEL_BYTES {
-            self.deliver(service);
-        }
-        Ok(true)
-    }
-
+impl HeldEvents {
     fn deliver(&mut self, service: &Service) {
-        let (mut matches, shared) = (take(&mut self.matches), take(&mut self.events));
-        self.bytes = 0;
-        if matches.is_empty() {
+        if self.lists.is_empty() {
             return;
         }
-        matches.sort();
+        let Self { lists, crowd, .. } = take(self);
         let mut hub = service.hub.lock();
-        let (mut last, mut events): (&[Match], Arc<[_]>) = (&[], Arc::default());
-        let wanted = |it: &Match| (it.event, usize::from(it.prev_kv));
-        for own in matches.chunk_by(|a, b| a.watcher == b.watcher) {
-            // Watchers that want the same share the list as well.
-            if !own.iter().map(wanted).eq(last.iter().map(wanted)) {
-                let variants = own.iter().map(wanted);
-                events = variants
-                    .filter_map(|(event, at)| shared[event][at].clone())
-                    .collect();
-                last = own;
-            }
-            hub.deliver(own[0].watcher, Arc::clone(&events));
+        for (group, events) in lists {
+            hub.deliver(group, &EventList::new(&events));
         }
+        let pause_us = (crowd as u64 * RESPONSE_US).min(PAUSE_US_MAX);
+        self.due_us = service.clock.monotonic_ns() / 1000 + pause_us;
     }
 }
 
-fn share(cursor: &Cursor, events: &[Event], matches: &[Match]) -> Result<Vec<Variants>, kv::Error> {
-    let mut shared = vec![Variants::default(); events.len()];
-    for wanted in matches {
-        let variant = &mut shared[wanted.event][usize::from(wanted.prev_kv)];
-        if variant.is_none() {
-            let mut event = events[wanted.event].clone();
-            if wanted.prev_kv {
-                cursor.add_previous(&mut event)?;
+/// The events of a revision, as far as they are cheap to hand out.
+#[derive(Default)]
+struct Collected {
+    events: Vec<Event>,
+    bytes: usize,
+    /// Contains the keys of all events that were left out.
+    omitted: Option<Interval>,
+}
+
+impl Collected {
+    fn read(cursor: &Cursor) -> Result<Self, kv::Error> {
+        let mut all = Self::default();
+        cursor.writes(|write| match write {
+            Write::Key(event) => all.add(event),
+            Write::Range(range) if range.keys > DELETED_KEYS_MAX || all.is_full() => {
+                all.omit(&range.interval)
             }
-            *variant = Some(SharedEvent::new(event));
+            Write::Range(range) => cursor.expand(&range, &ALL_KEYS, |event| all.add(event)),
+        })?;
+        Ok(all)
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes > REVISION_BYTES_MAX
+    }
+
+    fn add(&mut self, event: Event) {
+        if self.is_full() {
+            self.omit(&Interval::Key(event.kv.key));
+        } else {
+            self.bytes += event.bytes();
+            self.events.push(event);
         }
     }
-    Ok(shared)
+
+    fn omit(&mut self, interval: &Interval) {
+        let before = self.omitted.as_ref().unwrap_or(interval);
+        let start = before.start().min(interval.start()).clone();
+        self.omitted = Some(match before.end().zip(interval.end()) {
+            Some((one, other)) => Interval::Between {
+                start,
+                end: one.max(other),
+            },
+            None => Interval::From(start),
+        });
+    }
+}
+
+/// Hands out the next revision. Returns false if there is none. It reads nothing under the lock.
+fn dispatch_next(
+    service: &Service,
+    cursor: &mut Cursor,
+    held: &mut HeldEvents,
+) -> Result<bool, kv::Error> {
+    if !cursor.advance() {
+        return Ok(false);
+    }
+    let (revision, mut collected) = (cursor.revision(), Collected::read(cursor)?);
+    let matches = loop {
+        if collected.omitted.is_some() {
+            // Earlier revisions go before the replay.
+            held.deliver(service);
+        }
+        // Under one lock, because a watcher that became live in between would miss events.
+        let mut hub = service.hub.lock();
+        if let Some(omitted) = &collected.omitted {
+            hub.fall_behind_in(omitted, revision);
+        }
+        if let Some(matches) = hub.matches(revision, &collected.events) {
+            break matches;
+        }
+        drop(hub);
+        for event in take(&mut collected.events) {
+            collected.omit(&Interval::Key(event.kv.key));
+        }
+    };
+    let mut variants = Variants::new(&collected.events);
+    for found in matches {
+        match variants.list(cursor, &found)? {
+            Some(list) => hand_out(service, &found, &list, held),
+            None => {
+                held.deliver(service);
+                service.hub.lock().group_falls_behind(found.group, revision);
+            }
+        }
+    }
+    Ok(true)
+}
+
+fn hand_out(service: &Service, found: &Match, list: &EventList, held: &mut HeldEvents) {
+    let is_held =
+        found.watchers >= service.config.watch_crowd || held.lists.contains_key(&found.group);
+    if !is_held {
+        return service.hub.lock().deliver(found.group, list);
+    }
+    // This keeps a response of several revisions far below the size that clients accept.
+    if held.bytes + list.bytes > HELD_BYTES_MAX {
+        held.deliver(service);
+    }
+    held.lists
+        .entry(found.group)
+        .or_default()
+        .extend_from_slice(&list.events);
+    held.bytes += list.bytes;
+    held.crowd = held.crowd.max(found.watchers);
+}
+
+/// Each event of a revision without and with its previous value, created when a group wants it.
+struct Variants<'a> {
+    events: &'a [Event],
+    shared: Vec<[Option<Arc<SharedEvent>>; 2]>,
+    previous_bytes: usize,
+}
+
+impl<'a> Variants<'a> {
+    fn new(events: &'a [Event]) -> Self {
+        Self {
+            events,
+            shared: Vec::new(),
+            previous_bytes: 0,
+        }
+    }
+
+    /// Returns `None` if the previous values are too large.
+    fn list(&mut self, cursor: &Cursor, found: &Match) -> Result<Option<EventList>, kv::Error> {
+        self.shared.resize_with(self.events.len(), Default::default);
+        let mut list = Vec::with_capacity(found.events.len());
+        for &at in &found.events {
+            let variant = &mut self.shared[at][usize::from(found.prev_kv)];
+            if variant.is_none() {
+                let mut event = self.events[at].clone();
+                if found.prev_kv {
+                    self.previous_bytes += cursor.previous_bytes(&event);
+                    if self.previous_bytes > REVISION_BYTES_MAX {
+                        return Ok(None);
+                    }
+                    cursor.add_previous(&mut event)?;
+                }
+                *variant = Some(SharedEvent::new(event));
+            }
+            list.extend(variant.clone());
+        }
+        Ok(Some(EventList::new(&list)))
+    }
 }

@@ -3,25 +3,27 @@
 //! A watcher is *live*, and is handed every revision from its `next` on as the dispatcher reads it.
 //! Or it is *behind*, and a [`Replay`] in its stream's outbox stands for what it lacks.
 
-use super::interests::Interests;
-use super::outbox::{Item, Outbox, Replay};
-use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
-use crate::service::budget::Held;
+use super::groups::{Groups, Match};
+use super::outbox::{Item, Outbox, Replay, Taken};
+use super::types::{EventList, NO_WATCHER, Watch, WatchPayload, WatchResponse};
+use crate::service::budget::{Held, Share};
 use crate::service::errors::Status;
 use bytes::Bytes;
 use quorate_kv::{Event, Interval, Revision};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-/// What a watcher takes beside its keys.
-const WATCHER_BYTES: usize = 320;
+/// The memory of a watcher and its group, besides the keys.
+const WATCHER_BYTES: usize = 640;
+/// A larger stream gets its progress only at a tick, because each check visits all its watchers.
+const PROMPT_PROGRESS_WATCHERS_MAX: usize = 1024;
 /// Revisions in one response of a replay, as in etcd. A watcher that lacks no more becomes live.
 pub const REPLAY_REVISIONS_MAX: i64 = 1000;
 
 struct Watcher {
     watch: Watch,
     stream: u64,
+    group: u64,
     /// `None` while it is behind.
     next: Option<Revision>,
     /// It has had no event since its stream last reported progress.
@@ -40,9 +42,9 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub fn new([held, for_outbox]: [Held; 2], now_ms: u64) -> Self {
+    pub fn new([held, notices, events]: [Held; 3], now_ms: u64) -> Self {
         Self {
-            outbox: Outbox::new(for_outbox),
+            outbox: Outbox::new(notices, events),
             ids: BTreeMap::new(),
             next_id: 0,
             held,
@@ -54,16 +56,10 @@ impl Stream {
 /// What a stream does next.
 pub enum Next {
     Send(Vec<WatchResponse>),
+    /// Waits until the connection may hold this many more bytes.
+    AwaitRoom(usize),
     /// Reads the history, at most up to that revision.
     Replay(Replay, Watch, Revision),
-}
-
-/// A live watcher wants an event of a revision.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Match {
-    pub watcher: u64,
-    pub event: usize,
-    pub prev_kv: bool,
 }
 
 #[derive(Default)]
@@ -72,7 +68,7 @@ pub struct Hub {
     pub position: Option<Revision>,
     streams: BTreeMap<u64, Stream>,
     watchers: BTreeMap<u64, Box<Watcher>>,
-    interests: Interests,
+    groups: Groups,
     /// Streams that have asked for progress, and the store's revision then.
     asking: BTreeMap<u64, Revision>,
     /// Streams that have something to do since [`Hub::take_wakers`].
@@ -158,7 +154,8 @@ impl Hub {
         }
         stream.ids.insert(watch.id, number);
         self.say(on, watch.id, current, WatchPayload::Created);
-        self.interests.add(&watch.interval, number);
+        let group = self.groups.join(&watch);
+        self.groups.set_live(group, number, true);
         let from = if watch.start.0 == 0 {
             Revision(current.0 + 1)
         } else {
@@ -167,6 +164,7 @@ impl Hub {
         let watcher = Watcher {
             watch,
             stream: on,
+            group,
             next: Some(from),
             is_quiet: true,
         };
@@ -188,37 +186,37 @@ impl Hub {
 
     pub fn remove(&mut self, number: u64) {
         if let Some(watcher) = self.watchers.remove(&number) {
-            self.interests.remove(&watcher.watch.interval, number);
+            self.groups.leave(watcher.group, number);
             if let Some(stream) = self.streams.get_mut(&watcher.stream) {
                 stream.held.shrink(key_bytes(&watcher.watch.interval));
             }
         }
     }
 
-    /// Finds who wants the events of the revision after `position`, and moves on to it.
-    pub fn matches(&mut self, revision: Revision, events: &[Event]) -> Vec<Match> {
+    /// Finds the groups that want the events of the revision after `position`, and moves on to it.
+    /// Returns `None` if that is too much work.
+    pub fn matches(&mut self, revision: Revision, events: &[Event]) -> Option<Vec<Match>> {
         self.position = Some(revision);
-        let mut matches = Vec::new();
-        for (at, event) in events.iter().enumerate() {
-            matches.extend(
-                self.interests
-                    .candidates(&event.kv.key)
-                    .filter_map(|watcher| {
-                        let Watcher { watch, next, .. } = &*self.watchers[&watcher];
-                        let prev_kv = watch.prev_kv;
-                        ((*next)? <= revision && watch.wants_found(event)).then_some(Match {
-                            watcher,
-                            event: at,
-                            prev_kv,
-                        })
-                    }),
-            );
-        }
-        matches
+        self.groups.matches(events)
     }
 
-    /// Hands a live watcher its events of whole revisions; without room it falls behind (G13).
-    pub fn deliver(&mut self, number: u64, events: Arc<[Arc<SharedEvent>]>) {
+    /// Hands the live watchers of a group its events of whole revisions.
+    pub fn deliver(&mut self, group: u64, list: &EventList) {
+        for number in self.groups.live(group) {
+            // A watcher may have become live after some of these revisions.
+            let next = self.watchers[&number].next;
+            match list
+                .events
+                .partition_point(|it| Some(it.event.kv.mod_revision) < next)
+            {
+                0 => self.offer(number, list.clone()),
+                seen => self.offer(number, EventList::new(&list.events[seen..])),
+            }
+        }
+    }
+
+    /// Without room in the outbox, the watcher falls behind (G13).
+    fn offer(&mut self, number: u64, EventList { events, bytes }: EventList) {
         let mut revisions = events.iter().map(|it| it.event.kv.mod_revision);
         let (Some(watcher), Some(first)) = (self.watchers.get_mut(&number), revisions.next())
         else {
@@ -236,13 +234,13 @@ impl Hub {
             revision,
             news,
         };
-        if !self.stream(stream).outbox.offer(number, response) {
+        if !self.stream(stream).outbox.offer(number, response, bytes) {
             self.fall_behind(number, first);
         }
     }
 
     /// Has a live watcher read the history by itself, from a revision on.
-    pub fn fall_behind(&mut self, number: u64, from: Revision) {
+    fn fall_behind(&mut self, number: u64, from: Revision) {
         if let Some(watcher) = self.watchers.get_mut(&number)
             && let Some(next) = watcher.next.take()
         {
@@ -252,6 +250,7 @@ impl Hub {
                 to: None,
             };
             let stream = watcher.stream;
+            self.groups.set_live(watcher.group, number, false);
             self.stream(stream)
                 .outbox
                 .items
@@ -259,15 +258,18 @@ impl Hub {
         }
     }
 
+    /// The same for all watchers of a group.
+    pub fn group_falls_behind(&mut self, group: u64, from: Revision) {
+        for watcher in self.groups.live(group) {
+            self.fall_behind(watcher, from);
+        }
+    }
+
     /// The same for all that watch a key of `interval`.
     pub fn fall_behind_in(&mut self, interval: &Interval, from: Revision) {
-        let all = self
-            .watchers
-            .iter()
-            .filter(|(_, it)| it.watch.interval.overlaps(interval));
-        let all: Vec<u64> = all.map(|(number, _)| *number).collect();
-        all.into_iter()
-            .for_each(|watcher| self.fall_behind(watcher, from));
+        for group in self.groups.overlapping(interval) {
+            self.group_falls_behind(group, from);
+        }
     }
 
     /// What a stream does next. The store is at `current` at least.
@@ -275,6 +277,7 @@ impl Hub {
         &mut self,
         stream: u64,
         current: Revision,
+        unsent: &Share,
         waker: &Waker,
     ) -> Poll<Result<Next, Status>> {
         let outbox = &mut self
@@ -285,9 +288,10 @@ impl Hub {
         if let Some(error) = &outbox.error {
             return Poll::Ready(Err(error.clone()));
         }
-        let responses = outbox.take(|watcher| self.watchers.contains_key(&watcher));
-        if !responses.is_empty() {
-            return Poll::Ready(Ok(Next::Send(responses)));
+        match outbox.take(|watcher| self.watchers.contains_key(&watcher), unsent) {
+            Taken::NeedsRoom(bytes) => return Poll::Ready(Ok(Next::AwaitRoom(bytes))),
+            Taken::Responses(responses) if responses.is_empty() => {}
+            Taken::Responses(responses) => return Poll::Ready(Ok(Next::Send(responses))),
         }
         let Some(Item::Replay(replay)) = outbox.items.front_mut() else {
             outbox.waker = Some(waker.clone());
@@ -302,6 +306,7 @@ impl Hub {
             .unwrap_or(current.max(self.position.unwrap_or(current)));
         if replay.to.is_none() && end.0 - replay.from.0 < REPLAY_REVISIONS_MAX {
             (replay.to, watcher.next) = (Some(end), Some(replay.from.max(Revision(end.0 + 1))));
+            self.groups.set_live(watcher.group, replay.watcher, true);
         }
         Poll::Ready(Ok(Next::Replay(*replay, watcher.watch.clone(), end)))
     }
@@ -349,8 +354,12 @@ impl Hub {
 
     /// Answers the streams whose watchers have all been handed everything up to `delivered` (G12).
     /// As in etcd, one without watchers, or with one that starts in the future, gets no answer.
-    pub fn answer_progress(&mut self, delivered: Revision) {
+    pub fn answer_progress(&mut self, delivered: Revision, is_tick: bool) {
         for (stream, asked) in std::mem::take(&mut self.asking) {
+            if !is_tick && self.streams[&stream].ids.len() > PROMPT_PROGRESS_WATCHERS_MAX {
+                self.asking.insert(stream, asked);
+                continue;
+            }
             let start = self
                 .watchers_of(stream)
                 .map(|watcher| watcher.watch.start)
@@ -381,7 +390,7 @@ impl Hub {
                     let news = WatchPayload::Progress;
                     stream
                         .outbox
-                        .offer(*number, WatchResponse { id, revision, news });
+                        .offer(*number, WatchResponse { id, revision, news }, 0);
                     self.touched.insert(*on);
                 }
             }

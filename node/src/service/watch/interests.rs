@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_kv::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Watchers by their number.
+/// Groups of watchers, by their number.
 #[derive(Default)]
 pub struct Interests {
     keys: BTreeSet<(Bytes, u64)>,

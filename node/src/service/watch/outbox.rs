@@ -3,7 +3,7 @@
 //! Must not know: what a watcher wants.
 
 use super::types::WatchResponse;
-use crate::service::budget::Held;
+use crate::service::budget::{Held, SMALL_BYTES, Share};
 use crate::service::errors::{self, Status};
 use quorate_kv::Revision;
 use std::collections::VecDeque;
@@ -12,6 +12,7 @@ use std::task::Waker;
 /// Events that may wait for one stream, as if it shared none with other streams. Its watchers then
 /// fall behind, and cost nothing more.
 const EVENT_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES: usize = size_of::<WatchResponse>();
 /// Responses that are handed out at once.
 const BATCH_BYTES: usize = 256 << 10;
 /// Room for as many responses as came last is kept, up to this.
@@ -27,96 +28,139 @@ pub struct Replay {
 }
 
 pub enum Item {
-    /// With the watcher whose end makes it void, or 0.
-    Response(u64, WatchResponse),
+    /// A response that cannot be created again later.
+    Notice(WatchResponse),
+    /// A response that is void if its watcher has ended, and the size of its events.
+    Events {
+        watcher: u64,
+        response: WatchResponse,
+        bytes: usize,
+    },
     Replay(Replay),
+}
+
+/// The next step of a stream that has no replay to do first.
+pub enum Taken {
+    Responses(Vec<WatchResponse>),
+    /// The first response needs this many bytes of the connection's budget.
+    NeedsRoom(usize),
 }
 
 pub struct Outbox {
     pub items: VecDeque<Item>,
-    held: Held,
+    notices: Held,
+    events: Held,
     /// Why the stream has ended.
     pub error: Option<Status>,
     pub waker: Option<Waker>,
 }
 
 impl Outbox {
-    pub fn new(held: Held) -> Self {
+    pub fn new(notices: Held, events: Held) -> Self {
         Self {
             items: VecDeque::new(),
-            held,
+            notices,
+            events,
             error: None,
             waker: None,
         }
     }
 
-    /// Takes events if there is room for them.
-    pub fn offer(&mut self, watcher: u64, response: WatchResponse) -> bool {
-        let bytes = bytes_beside(&response, self.items.back());
-        let has_room = self.held.bytes() < EVENT_BYTES_MAX && self.held.grow(bytes);
+    /// Takes events of `bytes` if there is room for them.
+    pub fn offer(&mut self, watcher: u64, response: WatchResponse, bytes: usize) -> bool {
+        let added = bytes_beside(&response, bytes, self.items.back());
+        let has_room = self.events.bytes() < EVENT_BYTES_MAX && self.events.grow(added);
         if has_room {
-            self.items.push_back(Item::Response(watcher, response));
+            self.items.push_back(Item::Events {
+                watcher,
+                response,
+                bytes,
+            });
         }
         has_room
     }
 
     /// Takes a response that cannot be made again later. Without room the stream ends.
     pub fn push(&mut self, response: WatchResponse) {
-        if self.held.grow(response.bytes()) {
-            self.items.push_back(Item::Response(0, response));
+        if self.notices.grow(RESPONSE_BYTES) {
+            self.items.push_back(Item::Notice(response));
         } else {
             self.error = Some(errors::TOO_MANY_REQUESTS);
         }
     }
 
-    /// Some of the responses before the first replay.
-    pub fn take(&mut self, exists: impl Fn(u64) -> bool) -> Vec<WatchResponse> {
+    /// Takes some of the responses before the first replay, as far as `unsent` has room for them.
+    pub fn take(&mut self, exists: impl Fn(u64) -> bool, unsent: &Share) -> Taken {
         if self.items.is_empty() {
-            return Vec::new();
+            return Taken::Responses(Vec::new());
         }
         let usual = self.items.len().clamp(16, USUAL_ITEMS_MAX);
-        let (mut responses, mut bytes) = (Vec::with_capacity(usual.min(self.items.len())), 0);
-        let mut freed_bytes = 0;
-        let is_ready = |item: &mut Item| !matches!(item, Item::Replay(it) if exists(it.watcher));
-        while (bytes < BATCH_BYTES || responses.is_empty())
-            && let Some(item) = self.items.pop_front_if(is_ready)
+        let (mut responses, mut total) = (Vec::with_capacity(usual.min(self.items.len())), 0);
+        let (mut notice_bytes, mut event_bytes, mut needed) = (0, 0, None);
+        while total < BATCH_BYTES
+            && let Some(front) = self.items.front()
         {
-            if let Item::Response(watcher, response) = item {
-                bytes += response.bytes();
-                freed_bytes += bytes_beside(&response, self.items.front());
-                responses.extend((watcher == 0 || exists(watcher)).then_some(response));
+            let bytes = match front {
+                Item::Replay(replay) if exists(replay.watcher) => break,
+                Item::Events { watcher, bytes, .. } if exists(*watcher) => RESPONSE_BYTES + bytes,
+                Item::Notice(_) => RESPONSE_BYTES,
+                Item::Replay(_) | Item::Events { .. } => 0,
+            };
+            total += bytes;
+            if total > SMALL_BYTES && !unsent.has_room(total) {
+                needed = Some(total);
+                break;
+            }
+            match self.items.pop_front() {
+                Some(Item::Notice(response)) => {
+                    notice_bytes += RESPONSE_BYTES;
+                    responses.push(response);
+                }
+                Some(Item::Events {
+                    response,
+                    bytes: size,
+                    ..
+                }) => {
+                    event_bytes += bytes_beside(&response, size, self.items.front());
+                    responses.extend((bytes > 0).then_some(response));
+                }
+                Some(Item::Replay(_)) | None => {}
             }
         }
-        self.held.shrink(freed_bytes);
+        self.notices.shrink(notice_bytes);
+        self.events.shrink(event_bytes);
         if self.items.is_empty() {
             self.items.shrink_to(usual.next_power_of_two());
         }
-        responses
+        match needed {
+            Some(bytes) if responses.is_empty() => Taken::NeedsRoom(bytes),
+            _ => Taken::Responses(responses),
+        }
     }
 
     pub fn pending_events(&self) -> usize {
         let events = self.items.iter().map(|item| match item {
-            Item::Response(_, response) => response.events().len(),
-            Item::Replay(_) => 0,
+            Item::Events { response, .. } => response.events().len(),
+            Item::Notice(_) | Item::Replay(_) => 0,
         });
         events.sum()
     }
 }
 
-/// Events that neighbours share are counted once: from the first who comes to the last who goes.
-fn bytes_beside(response: &WatchResponse, neighbour: Option<&Item>) -> usize {
-    match neighbour {
-        Some(Item::Response(_, other)) if std::ptr::eq(other.events(), response.events()) => {
-            size_of::<WatchResponse>()
-        }
-        _ => response.bytes(),
+/// Events that neighboring responses share are counted once, from the first to the last of them.
+fn bytes_beside(response: &WatchResponse, bytes: usize, neighbor: Option<&Item>) -> usize {
+    match neighbor {
+        Some(Item::Events {
+            response: other, ..
+        }) if std::ptr::eq(other.events(), response.events()) => RESPONSE_BYTES,
+        _ => RESPONSE_BYTES + bytes,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::budget::{Budget, Share};
+    use crate::service::budget::Budget;
     use crate::service::watch::types::{SharedEvent, WatchPayload};
     use quorate_base::env::real::SystemClock;
     use quorate_kv::{Event, KeyValue};
@@ -125,7 +169,8 @@ mod tests {
     #[test]
     fn an_event_for_many_watchers_takes_its_room_once_until_the_last_has_it() {
         let budget = Budget::new(usize::MAX, Arc::new(SystemClock::new()));
-        let mut outbox = Outbox::new(Share::new(&budget).nothing());
+        let share = Share::new(&budget);
+        let mut outbox = Outbox::new(share.nothing(), share.nothing());
         let kv = KeyValue {
             value: vec![0; 1 << 20].into(),
             ..KeyValue::default()
@@ -138,10 +183,14 @@ mod tests {
                 fragment: false,
             },
         };
-        assert!((1..=10).all(|watcher| outbox.offer(watcher, response.clone())));
+        assert!((1..=10).all(|watcher| outbox.offer(watcher, response.clone(), 1 << 20)));
+        let small = Share::new(&Budget::new(1 << 20, Arc::new(SystemClock::new())));
+        let _taken = small.hold(1000);
+        assert!(matches!(outbox.take(|_| true, &small), Taken::NeedsRoom(_)));
         for _ in 1..=10 {
             assert_eq!(budget.held() >> 20, 1);
-            assert_eq!(outbox.take(|_| true).len(), 1);
+            let taken = outbox.take(|_| true, &share);
+            assert!(matches!(taken, Taken::Responses(it) if it.len() == 1));
         }
         assert_eq!(budget.held(), 0);
     }

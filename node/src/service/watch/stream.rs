@@ -1,30 +1,37 @@
 //! etcd's Watch service. A turn of the member only says that it has applied something; the
 //! `dispatcher` reads that and fills the `outbox` of each stream; a watcher that starts in the
-//! past, or whose client is slow, reads the history at its own pace (this file). `hub` knows who is
+//! past, or whose client is slow, reads the history at its own pace (`replay`). `hub` knows who is
 //! where.
 
 use super::dispatcher::Dispatcher;
-use super::hub::{Hub, Next, REPLAY_REVISIONS_MAX, Stream};
+use super::hub::{Hub, Next, Stream};
 use super::outbox::Replay;
+use super::replay::{self, Replayed};
 use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
+use crate::service::budget::{Held, Share};
 use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Status};
 use crate::service::permissions::Request;
 use quorate_base::env::threads::spawn;
-use quorate_kv::{self as kv, Interval, Reader, Revision, Write};
+use quorate_kv::{self as kv, Revision};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-/// A response from the history ends with the revision that takes it beyond this; beyond the second
-/// when memory is short.
-const REPLAY_BYTES: usize = 16 << 20;
-const REPLAY_BYTES_MIN: usize = 64 << 10;
-/// Revisions that a replay looks through before others have their turn.
-const SCANNED_REVISIONS_MAX: usize = 20_000;
+/// The limit for a response of several revisions. gRPC clients accept 4 MiB by default, and an
+/// event takes less on the wire than in memory.
+const MERGED_BYTES_MAX: usize = (4 << 20) - 1024;
+/// The same limit for a watcher that accepts fragments, and when memory is short.
+const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
+const MERGED_BYTES_MIN: usize = 8 << 10;
+/// While a response is encoded, its events are in memory twice.
+const COPIES: usize = 2;
 /// How often a replay looks whether a snapshot has been installed.
 const STATE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The events of whole revisions, and the last revision that was scanned.
+type History = Result<(Vec<Arc<SharedEvent>>, Revision), kv::Error>;
 
 /// Any number of watchers whose responses come in one order. They end when it is dropped.
 pub struct WatchStream {
@@ -54,7 +61,7 @@ impl Call<'_> {
             spawn("watch", || dispatcher.run()).map_err(|_| errors::TOO_MANY_REQUESTS)?;
             hub.position = Some(position);
         }
-        let held = [client.watching.nothing(), client.watching.nothing()];
+        let held = [&client.watching, &client.watching, &client.events].map(Share::nothing);
         let number = hub.open(Stream::new(held, service.now_ms()));
         Ok(WatchStream { client, number })
     }
@@ -82,14 +89,15 @@ impl WatchStream {
     /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or
     /// [`WatchPayload::Rejected`].
     pub async fn create(&self, watch: Watch) -> Result<(), Status> {
-        let permitted = self.client.permit(Request::Watch(&watch.interval)).await;
+        let client = self.client.revalidated().await;
+        let permitted = client.permit(Request::Watch(&watch.interval)).await;
         if permitted == Err(errors::STATE_NOT_OPEN) {
             // Unlike a rejection, the end of the stream makes clients try again.
             return permitted;
         }
         let (service, stream) = (&self.client.service, self.number);
-        if watch.start.0 == 0 {
-            service.awake().await;
+        if watch.start.0 == 0 && permitted.is_ok() {
+            service.caught_up().await?;
         }
         let current = service.watched_revision();
         service.with_hub(|hub| {
@@ -124,17 +132,22 @@ impl WatchStream {
 
     /// Waits for the next responses. Nothing is lost when the wait is given up.
     pub async fn next(&self) -> Result<Vec<WatchResponse>, Status> {
-        let service = &self.client.service;
+        let (service, unsent) = (&self.client.service, &self.client.unsent);
         loop {
-            while self.client.unsent.is_used_up() {
-                self.client.unsent.wait(1).await;
-            }
             let next = poll_fn(|task| {
                 let current = service.watched_revision();
-                service.hub.lock().poll(self.number, current, task.waker())
+                service
+                    .hub
+                    .lock()
+                    .poll(self.number, current, unsent, task.waker())
             });
             let responses = match next.await? {
                 Next::Send(responses) => responses,
+                Next::AwaitRoom(bytes) => {
+                    // The caller counts the response when it has encoded it, before it waits again.
+                    drop(unsent.wait(bytes).await);
+                    continue;
+                }
                 Next::Replay(replay, watch, to) => {
                     Vec::from_iter(self.replay(replay, watch, to).await?)
                 }
@@ -153,23 +166,11 @@ impl WatchStream {
         watch: Watch,
         to: Revision,
     ) -> Result<Option<WatchResponse>, Status> {
-        let (service, unsent) = (&self.client.service, &self.client.unsent);
-        let room = match unsent.hold(REPLAY_BYTES) {
-            None => unsent.wait(REPLAY_BYTES_MIN).await,
-            room => room,
-        };
-        let (Some(room), Some(reader)) = (room, service.handle.reader()) else {
+        let (service, id, fragment) = (&self.client.service, watch.id, watch.fragment);
+        let Some((read, _reserved)) = self.read_history(&watch, (replay.from, to)).await? else {
             service.clock.timer(STATE_INTERVAL).await;
             return Ok(None);
         };
-        let Watch { id, fragment, .. } = watch;
-        let read = move || {
-            Ok((
-                read_history(&reader, &watch, replay.from, to, room.bytes()),
-                room,
-            ))
-        };
-        let (read, _room) = self.client.offload(read).await?;
         let mut hub = service.hub.lock();
         match read {
             Ok((events, through)) => {
@@ -193,46 +194,52 @@ impl WatchStream {
             Err(error) => Err(error.into()),
         }
     }
+
+    /// Reserves memory, then reads the next events. Returns `None` while there is no state.
+    async fn read_history(
+        &self,
+        watch: &Watch,
+        mut revisions: (Revision, Revision),
+    ) -> Result<Option<(History, Held)>, Status> {
+        let unsent = &self.client.unsent;
+        let usual = if watch.fragment {
+            FRAGMENTED_BYTES_MAX
+        } else {
+            MERGED_BYTES_MAX
+        };
+        let mut bytes_max = if unsent.has_room(COPIES * usual) {
+            usual
+        } else {
+            MERGED_BYTES_MIN
+        };
+        loop {
+            let Some(reserved) = unsent.wait(COPIES * bytes_max).await else {
+                continue;
+            };
+            let (Some(reader), watch) = (self.client.service.handle.reader(), watch.clone()) else {
+                return Ok(None);
+            };
+            let read = move || {
+                Ok((
+                    replay::read(&reader, &watch, revisions, bytes_max),
+                    reserved,
+                ))
+            };
+            match self.client.offload(read).await? {
+                (Ok(Replayed::NeedsBytes(bytes)), _) => {
+                    (bytes_max, revisions.1) = (bytes, revisions.0)
+                }
+                (Ok(Replayed::Events(events, through)), it) => {
+                    return Ok(Some((Ok((events, through)), it)));
+                }
+                (Err(error), it) => return Ok(Some((Err(error), it))),
+            }
+        }
+    }
 }
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
         self.client.service.hub.lock().close(self.number);
     }
-}
-
-/// The events of whole revisions from `from` on, and the last revision that was looked at.
-fn read_history(
-    reader: &Reader,
-    watch: &Watch,
-    from: Revision,
-    to: Revision,
-    bytes_max: usize,
-) -> Result<(Vec<Arc<SharedEvent>>, Revision), kv::Error> {
-    let mut cursor = reader.cursor(from)?;
-    let (mut events, mut found, mut bytes, mut revisions) = (Vec::new(), Vec::new(), 0, 0);
-    for _ in 0..SCANNED_REVISIONS_MAX {
-        if let Interval::Key(key) = &watch.interval {
-            cursor.skip_to(key, to);
-        }
-        if cursor.revision() >= to || bytes >= bytes_max || revisions == REPLAY_REVISIONS_MAX {
-            break;
-        }
-        for write in cursor.advance()?.into_iter().flatten() {
-            match write {
-                Write::Key(event) => found.push(event),
-                Write::Range(range) => found.extend(cursor.expand(&range, &watch.interval)),
-            }
-        }
-        found.retain(|event| watch.wants(event));
-        revisions += i64::from(!found.is_empty());
-        for mut event in found.drain(..) {
-            if watch.prev_kv {
-                cursor.add_previous(&mut event)?;
-            }
-            bytes += event.bytes();
-            events.push(SharedEvent::new(event));
-        }
-    }
-    Ok((events, cursor.revision()))
 }

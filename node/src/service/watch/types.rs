@@ -45,23 +45,12 @@ impl Watch {
     }
 
     pub(crate) fn wants(&self, event: &Event) -> bool {
-        !self.filters(event) && self.interval.contains(&event.kv.key)
-    }
-
-    /// For a watcher that the index has found by this event: a single key matches already.
-    pub(crate) fn wants_found(&self, event: &Event) -> bool {
-        match self.interval {
-            Interval::Key(_) => !self.filters(event),
-            _ => self.wants(event),
-        }
-    }
-
-    fn filters(&self, event: &Event) -> bool {
-        if event.is_deletion() {
+        let is_filtered = if event.is_deletion() {
             self.no_delete
         } else {
             self.no_put
-        }
+        };
+        !is_filtered && self.interval.contains(&event.kv.key)
     }
 }
 
@@ -122,10 +111,21 @@ impl WatchResponse {
             _ => &[],
         }
     }
+}
 
-    /// About how much memory it takes, if it shares nothing.
-    pub(crate) fn bytes(&self) -> usize {
-        let events = self.events().iter().map(|shared| shared.event.bytes());
-        size_of::<Self>() + events.sum::<usize>()
+/// The events of whole revisions, which any number of responses share.
+#[derive(Clone, Default)]
+pub(in crate::service) struct EventList {
+    pub events: Arc<[Arc<SharedEvent>]>,
+    /// Their approximate size in memory.
+    pub bytes: usize,
+}
+
+impl EventList {
+    pub fn new(events: &[Arc<SharedEvent>]) -> Self {
+        Self {
+            events: events.into(),
+            bytes: events.iter().map(|shared| shared.event.bytes()).sum(),
+        }
     }
 }

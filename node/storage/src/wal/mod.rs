@@ -47,7 +47,7 @@ const WATERMARK_FILE: &str = "watermark";
 /// The default length of a WAL segment file: 16 MiB.
 pub const SEGMENT_BYTES: u32 = 16 << 20;
 /// Smallest length of a segment file: a header and one block.
-pub(crate) const SEGMENT_BYTES_MIN: u32 = 8192;
+pub const SEGMENT_BYTES_MIN: u32 = 8192;
 /// A busy log writes its commit hint and the copy of its watermark about this often; an idle one
 /// at once.
 const HINT_EVERY: u64 = 1024;

@@ -74,3 +74,20 @@ fn only_a_member_that_is_outvoted_raises_the_alarm() {
     assert!(!raises_the_alarm(b"a", [b"a", b"b"]));
     assert!(raises_the_alarm(b"b", [b"a", b"a"]));
 }
+
+#[test]
+fn a_member_that_lags_behind_the_kept_digests_is_asked_in_return() {
+    let is_question = |it: &PeerMessage| matches!(it, PeerMessage::Compare { .. });
+    let mut ahead = follower(b"a");
+    ahead.core.comparison = Comparison::new(false);
+    let (index, digest) = (LogIndex(1), 7);
+    ahead.hear(ahead.peers[0], PeerMessage::Compare { index, digest });
+    ahead.tick();
+    let mut lagging = follower(b"b");
+    lagging.hear(lagging.peers[0], said(&mut ahead, is_question).remove(0));
+    lagging.tick();
+    let answers = said(&mut lagging, |it| {
+        matches!(it, PeerMessage::Compared { .. })
+    });
+    assert_eq!(answers, [PeerMessage::Compared { is_equal: false }]);
+}

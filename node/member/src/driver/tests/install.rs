@@ -221,6 +221,7 @@ pub fn running<T>(
         feature_level: 1.into(),
         next_request: AtomicU64::new(1),
         request_bytes_max: 1 << 20,
+        inbox_refused: Metrics::default().server.inbox_refused.clone(),
         clock: Arc::clone(&clock),
         volume: Volume::new(disk.door(), Arc::clone(&clock)),
     });

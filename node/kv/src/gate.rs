@@ -1,7 +1,7 @@
-//! What another member may ask to be proposed: checked before it reaches the log, because every
-//! member must be able to apply what is there.
+//! The one check that a command passes before it is proposed, on a leader and on a follower.
 //!
-//! Must not know: who sends, how it travels.
+//! Every member must be able to apply what is in the log. A command that passes here decodes, and
+//! applying it gives a result or the same error on every member.
 
 use super::command::{Command, MemberOp, Op};
 use super::leases::LeaseOp;
@@ -9,7 +9,10 @@ use super::quota::cost;
 use quorate_base::codec::DecodeError;
 use std::sync::Arc;
 
-/// Why a command of another member is not proposed.
+/// The most bytes of a command that changes a member's name or URLs. All members share one row.
+const PUBLISHED_BYTES_MAX: usize = 64 << 10;
+
+/// Why a command is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Inadmissible {
     /// This version cannot read it, so others might not either.
@@ -30,7 +33,7 @@ pub enum Inadmissible {
     #[error("it says what remains of leases, which only the leader knows")]
     Checkpoint,
     /// Only the leader may raise the feature level, because it must check every member first.
-    #[error("it raises the feature level, which only the leader may propose")]
+    #[error("it changes the version of the cluster, which only the leader may propose")]
     FeatureLevel,
     /// A member publishes its own name and addresses only.
     #[error("it publishes the name of member {0:x}")]
@@ -47,7 +50,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     let op = Command::decode_shared(command)?.op;
     match &op {
         Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
-        Op::RaiseFeatureLevel(_) => Err(Inadmissible::FeatureLevel),
+        Op::RaiseFeatureLevel(_) | Op::ClusterVersion(_) => Err(Inadmissible::FeatureLevel),
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)
@@ -56,8 +59,11 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
         | Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)
-        | Op::Compact(_)
-        | Op::ClusterVersion(_) => Ok(cost(&op)),
+        | Op::Compact(_) => Ok(cost(&op)),
+        Op::Member(MemberOp::Publish { .. }) if bytes > PUBLISHED_BYTES_MAX => {
+            let bytes_max = PUBLISHED_BYTES_MAX;
+            Err(Inadmissible::TooLarge { bytes, bytes_max })
+        }
         Op::Member(MemberOp::Publish { id, .. }) if *id == from => Ok(cost(&op)),
         Op::Member(MemberOp::Publish { id, .. }) => Err(Inadmissible::Impostor(*id)),
         Op::Member(

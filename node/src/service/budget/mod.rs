@@ -1,13 +1,18 @@
-//! Bytes that clients make this node hold, and who may make it hold more.
+//! The memory that clients make this member hold, and who may make it hold more.
 //!
-//! **A connection may hold as much as is left for all others.** So one that hoards gets half of the
-//! budget, the next one a quarter, and whoever comes then still finds room. Nothing has to be
-//! configured for that, nobody is weighed against others by name, and who hoards cannot do so at
-//! the cost of everybody else.
-//! Must not know: what the bytes are.
+//! A connection may hold as much as is left for all others. One that hoards gets half of the
+//! budget, and the next one a quarter. Many hoarders can still use it up, so there are two more
+//! rules. Every connection has a small allowance that does not depend on the others. And a request
+//! that finds no memory evicts the transfer that has been stalled for longest.
+
+mod stalls;
+
+pub(crate) use stalls::{PACE_BYTES_PER_S, Transfer};
 
 use bytes::Bytes;
+use prometheus::IntCounter;
 use quorate_base::env::{Clock, within};
+use stalls::Stalls;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,9 +23,16 @@ pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
 /// How long somebody waits for room before being told that there is none.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a waiting request checks whether a stalled transfer can be evicted.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
+/// The bytes that a connection may always hold, unless the budget itself is tiny.
+const ALLOWANCE_BYTES: usize = 32 << 10;
 
 pub(crate) struct Budget {
     bytes_max: usize,
+    allowance_bytes: usize,
+    stalls: Stalls,
+    evictions: Option<IntCounter>,
     clock: Arc<dyn Clock>,
     held: AtomicUsize,
     freed: Notify,
@@ -28,8 +40,20 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
+        Self::counting(bytes_max, clock, None)
+    }
+
+    /// Creates a budget that counts its evictions.
+    pub(crate) fn counting(
+        bytes_max: usize,
+        clock: Arc<dyn Clock>,
+        evictions: Option<IntCounter>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             bytes_max,
+            allowance_bytes: ALLOWANCE_BYTES.min(bytes_max / 128),
+            stalls: Stalls::default(),
+            evictions,
             clock,
             held: AtomicUsize::new(0),
             freed: Notify::new(),
@@ -69,30 +93,35 @@ impl Share {
         held.grow(bytes).then_some(held)
     }
 
-    /// Takes room, and waits for it if need be; `None` when there was none for too long.
-    ///
-    /// What is larger than a connection may ever hold counts as all of that: it has its turn when
-    /// nobody else holds anything, and leaves the others their half.
+    /// Returns whether a reservation of `bytes` would succeed now.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        self.fits(self.capped(bytes), self.budget.held())
+    }
+
+    fn fits(&self, bytes: usize, held_by_all: usize) -> bool {
+        let (budget, mine) = (&self.budget, self.held.load(Ordering::Relaxed) + bytes);
+        mine <= budget.allowance_bytes
+            || mine <= budget.bytes_max.saturating_sub(held_by_all + bytes)
+    }
+
+    /// More than a connection may ever hold counts as all of that. It has its turn when no other
+    /// connection holds anything.
+    fn capped(&self, bytes: usize) -> usize {
+        bytes.min(self.budget.bytes_max / 2)
+    }
+
+    /// Reserves memory, and waits for it if necessary. Returns `None` after a timeout.
     pub(crate) async fn wait(self: &Arc<Self>, bytes: usize) -> Option<Held> {
-        let bytes = bytes.min(self.budget.bytes_max / 2);
-        let room = async {
-            loop {
-                let mut freed = std::pin::pin!(self.budget.freed.notified());
-                // Before looking, or what is given back in between would go unnoticed.
-                freed.as_mut().enable();
-                if let Some(held) = self.hold(bytes) {
-                    return held;
-                }
-                freed.await;
-            }
-        };
-        within(&*self.budget.clock, ROOM_TIMEOUT, room).await
+        let mut held = self.nothing();
+        held.grow_while(self.capped(bytes), || true)
+            .await
+            .then_some(held)
     }
 
     /// Counts bytes that are here already, until their last copy is dropped.
     pub(crate) fn count(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         let mut held = self.nothing();
-        held.add(bytes.len().min(self.budget.bytes_max / 2));
+        held.add(self.capped(bytes.len()));
         Bytes::from_owner(Counted { bytes, _held: held })
     }
 
@@ -113,19 +142,46 @@ pub(crate) struct Held {
 impl Held {
     #[must_use]
     pub(crate) fn grow(&mut self, bytes: usize) -> bool {
-        let budget = &self.share.budget;
-        let mine = self.share.held.load(Ordering::Relaxed) + bytes;
-        let taken = budget
-            .held
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |held| {
-                let held = held + bytes;
-                (mine <= budget.bytes_max.saturating_sub(held)).then_some(held)
-            });
+        let share = &self.share;
+        let grown = |held| share.fits(bytes, held).then_some(held + bytes);
+        let taken = (share.budget.held).fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown);
         if taken.is_ok() {
             self.share.held.fetch_add(bytes, Ordering::Relaxed);
             self.bytes += bytes;
         }
         taken.is_ok()
+    }
+
+    /// Like [`Held::grow`], but waits while stalled transfers hold the memory. It does not wait for
+    /// the others, because requests that have partly arrived would wait for each other.
+    pub(crate) async fn grow_or_evict(&mut self, bytes: usize) -> bool {
+        if self.grow(bytes) {
+            return true;
+        }
+        let budget = Arc::clone(&self.share.budget);
+        let has_stalls = || budget.stalls.has_suspect(budget.clock.monotonic_ns());
+        Box::pin(self.grow_while(bytes, has_stalls)).await
+    }
+
+    async fn grow_while(&mut self, bytes: usize, is_worth_waiting: impl Fn() -> bool) -> bool {
+        let budget = Arc::clone(&self.share.budget);
+        let grown = async {
+            loop {
+                let mut freed = std::pin::pin!(budget.freed.notified());
+                // Before the attempt, or memory that is freed in between would go unnoticed.
+                freed.as_mut().enable();
+                if self.grow(bytes) {
+                    return true;
+                }
+                if budget.stalls.evict_oldest(budget.clock.monotonic_ns()) {
+                    budget.evictions.iter().for_each(IntCounter::inc);
+                } else if !is_worth_waiting() {
+                    return false;
+                }
+                within(&*budget.clock, EVICTION_INTERVAL, freed).await;
+            }
+        };
+        within(&*budget.clock, ROOM_TIMEOUT, grown).await == Some(true)
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -199,6 +255,31 @@ mod tests {
         held.clear();
         assert_eq!(budget.held(), 0);
         assert!(!connections[0].is_used_up());
+    }
+
+    #[test]
+    fn a_connection_keeps_its_allowance_when_others_have_used_up_the_budget() {
+        let budget = budget(256 << 20);
+        let hoarded = [(); 2].map(|()| Share::new(&budget).count(vec![0; 128 << 20].into()));
+        let connection = Share::new(&budget);
+        assert_eq!(budget.held(), hoarded.len() * (128 << 20));
+        let small = connection.hold(ALLOWANCE_BYTES);
+        assert!(small.is_some() && connection.hold(1).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_waiting_request_evicts_a_stalled_transfer() {
+        let budget = budget(1000);
+        let hoarder = Share::new(&budget);
+        let held = hoarder.hold(500).unwrap();
+        let stalled = async {
+            let never = std::future::pending::<()>();
+            assert_eq!(Transfer::new(&hoarder).unless_evicted(never).await, None);
+            drop(held);
+        };
+        let healthy = Share::new(&budget);
+        let ((), room) = tokio::join!(stalled, healthy.wait(400));
+        assert!(room.is_some());
     }
 
     #[test]

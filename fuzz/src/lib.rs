@@ -1,0 +1,61 @@
+//! Fuzz targets for the parsers that we wrote. `cargo xtask fuzz` runs them under libFuzzer.
+//!
+//! A target panics when its input breaks a rule. Inputs that once did are kept in `findings/`, in
+//! files whose names start with the target's, and the test of this crate runs them.
+
+mod commands;
+mod input_bytes;
+mod recovery;
+mod text_formats;
+mod wire;
+
+// The `txn` language is part of a binary, so its modules are compiled here a second time.
+#[allow(dead_code, reason = "only the parser is called")]
+#[path = "../../cli/src/failure.rs"]
+mod failure;
+#[allow(dead_code, reason = "only the parser is called")]
+#[path = "../../cli/src/input.rs"]
+mod input;
+#[allow(dead_code, reason = "only the parser is called")]
+#[path = "../../cli/src/text.rs"]
+mod text;
+#[allow(dead_code, reason = "only the parser is called")]
+#[path = "../../cli/src/txn_script.rs"]
+mod txn_script;
+
+/// A function that checks one input.
+pub type Target = fn(&[u8]);
+
+/// Every target, with its name.
+pub const TARGETS: [(&str, Target); 8] = [
+    ("request", commands::requests),
+    ("command", commands::encoded),
+    ("peer", wire::peer_frames),
+    ("wal", recovery::wal),
+    ("history", recovery::history),
+    ("snapshot", wire::snapshot_file),
+    ("jwt", text_formats::jwt),
+    ("txn", text_formats::txn),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::sim::Tape;
+
+    #[test]
+    fn no_target_fails_on_its_earlier_findings_or_on_noise() {
+        let findings = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/findings")).unwrap();
+        for file in findings.map(Result::unwrap) {
+            let name = file.file_name().into_string().unwrap();
+            let target = TARGETS.iter().find(|(it, _)| name.starts_with(it));
+            target.expect(&name).1(&std::fs::read(file.path()).unwrap());
+        }
+        let mut tape = Tape::new(1);
+        for (_, target) in TARGETS {
+            for len in 0..40 {
+                target(&Vec::from_iter((0..3 * len).map(|_| tape.below(256) as u8)));
+            }
+        }
+    }
+}

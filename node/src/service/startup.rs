@@ -1,0 +1,71 @@
+//! Requests that arrive while the member starts. They wait instead of getting a wrong response.
+
+use super::call::Service;
+use super::errors::{self, Status};
+use quorate_base::env::within;
+use quorate_member::{Phase, RequestError};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The election timeouts that the first requests wait for a leader.
+const WAKING_ELECTIONS: u64 = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The longest wait for the state, whatever the deadline of the request.
+const STATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Service {
+    /// Waits while the member creates or joins its cluster by its flags, or opens its state.
+    pub(crate) async fn started(&self) -> Result<(), Status> {
+        if self.is_awake.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        Box::pin(self.state_opened()).await
+    }
+
+    /// Like [`Service::started`], but also waits while a snapshot replaces the state.
+    pub(super) async fn state_opened(&self) -> Result<(), Status> {
+        let obstacle = || match self.member().phase {
+            Phase::Unjoined if self.config.starts_from_flags => Some(errors::STILL_JOINING),
+            Phase::Joined if self.handle.reader().is_none() => Some(errors::STATE_NOT_OPEN),
+            _ => None,
+        };
+        let opened = async {
+            while obstacle().is_some() {
+                self.clock.timer(POLL_INTERVAL).await;
+            }
+        };
+        match within(&*self.clock, STATE_TIMEOUT, opened).await {
+            Some(()) => Ok(()),
+            None => obstacle().map_or(Ok(()), Err),
+        }
+    }
+
+    /// After a crash the state is behind what this member has served, until a leader reports how
+    /// much of the log is committed. Without a quorum this gives up, and that state is served.
+    pub(crate) async fn awake(&self) {
+        if !self.is_awake.load(Ordering::Relaxed) {
+            Box::pin(self.wake_up()).await;
+        }
+    }
+
+    /// Like [`Service::awake`], for requests that must not use a state that is behind.
+    pub(super) async fn caught_up(&self) -> Result<(), Status> {
+        if !self.has_caught_up.load(Ordering::Relaxed) {
+            Box::pin(self.wake_up()).await;
+        }
+        let has_caught_up = self.has_caught_up.load(Ordering::Relaxed);
+        has_caught_up.then_some(()).ok_or(errors::NOT_CAUGHT_UP)
+    }
+
+    pub(super) async fn wake_up(&self) {
+        let patience = Duration::from_millis(WAKING_ELECTIONS * self.config.election_ms);
+        let outcome = within(&*self.clock, patience, self.handle.read_barrier()).await;
+        if outcome == Some(Ok(())) {
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        let has_given_up = matches!(outcome, None | Some(Err(RequestError::NoLeader)));
+        if outcome == Some(Ok(())) || has_given_up && self.handle.reader().is_some() {
+            self.is_awake.store(true, Ordering::Relaxed);
+        }
+    }
+}

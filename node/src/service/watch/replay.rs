@@ -1,0 +1,82 @@
+//! Reads the history for one watcher that lags, within a limit of memory.
+
+use super::hub::REPLAY_REVISIONS_MAX;
+use super::types::{SharedEvent, Watch};
+use quorate_kv::{self as kv, Cursor, Event, Interval, Reader, Revision, Write};
+use std::sync::Arc;
+
+/// The revisions that a replay scans before other clients have their turn.
+const SCANNED_REVISIONS_MAX: usize = 20_000;
+
+pub enum Replayed {
+    /// The events of whole revisions, and the last revision that was scanned.
+    Events(Vec<Arc<SharedEvent>>, Revision),
+    /// The first revision alone needs this many bytes.
+    NeedsBytes(usize),
+}
+
+/// Reads revisions from `from` to at most `to`, while their events fit into `bytes_max`.
+pub fn read(
+    reader: &Reader,
+    watch: &Watch,
+    (from, to): (Revision, Revision),
+    bytes_max: usize,
+) -> Result<Replayed, kv::Error> {
+    let mut cursor = reader.cursor(from)?;
+    let (mut events, mut bytes, mut revisions) = (Vec::new(), 0, 0);
+    for _ in 0..SCANNED_REVISIONS_MAX {
+        if let Interval::Key(key) = &watch.interval {
+            cursor.skip_to(key, to);
+        }
+        let before = cursor.revision();
+        if before >= to || revisions == REPLAY_REVISIONS_MAX || !cursor.advance() {
+            break;
+        }
+        let (found, found_bytes) = wanted(&cursor, watch, bytes_max - bytes)?;
+        if found_bytes > bytes_max - bytes {
+            let has_progressed = before >= from;
+            return Ok(match has_progressed {
+                true => Replayed::Events(events, before),
+                false => Replayed::NeedsBytes(found_bytes),
+            });
+        }
+        bytes += found_bytes;
+        revisions += i64::from(!found.is_empty());
+        for mut event in found {
+            if watch.prev_kv {
+                cursor.add_previous(&mut event)?;
+            }
+            events.push(SharedEvent::new(event));
+        }
+    }
+    Ok(Replayed::Events(events, cursor.revision()))
+}
+
+/// Returns the watcher's events in the present revision, and their size with previous values. The
+/// list is incomplete if the size exceeds `bytes_max`.
+fn wanted(
+    cursor: &Cursor,
+    watch: &Watch,
+    bytes_max: usize,
+) -> Result<(Vec<Event>, usize), kv::Error> {
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    let mut add = |event: Event| {
+        if watch.wants(&event) {
+            bytes += event.bytes()
+                + if watch.prev_kv {
+                    cursor.previous_bytes(&event)
+                } else {
+                    0
+                };
+            if bytes <= bytes_max {
+                events.push(event);
+            }
+        }
+    };
+    cursor.writes(|write| match write {
+        Write::Key(event) => add(event),
+        Write::Range(_) if watch.no_delete => {}
+        Write::Range(range) => cursor.expand(&range, &watch.interval, &mut add),
+    })?;
+    Ok((events, bytes))
+}
