@@ -397,8 +397,8 @@ where
         return Ok((Bytes::new(), None));
     }
     let bytes_max = connection.context.receive_bytes_max();
-    let check = |so_far: &[u8]| {
-        if so_far.len() > bytes_max {
+    let check = |_: &[u8], so_far: usize| {
+        if so_far > bytes_max {
             return Err(BodyError::TooLarge { bytes_max });
         }
         Ok(bytes_max)

@@ -4,6 +4,7 @@
 
 pub mod admin_port;
 pub mod bdp;
+mod blocks;
 pub mod client_io;
 pub mod connection;
 pub mod connection_limit;

@@ -2,6 +2,7 @@
 //!
 //! Must not know: what is in a request.
 
+use super::blocks::Blocks;
 use super::connection::Connection;
 use crate::service::Status;
 use crate::service::budget::{Held, PACE_BYTES_PER_S, Share, Transfer};
@@ -46,12 +47,13 @@ pub enum Unreceived {
 
 /// Collects a body, in one piece and counted for as long as the second value lives.
 ///
-/// `bytes_max` tells from what is here how much it may become, or refuses it.
+/// `bytes_max` gets the start of the body and its length so far. It returns how long the body may
+/// become, or rejects it.
 pub async fn receive<B, E>(
     connection: &Connection,
     headers: &HeaderMap,
     mut body: B,
-    bytes_max: impl Fn(&[u8]) -> Result<usize, E>,
+    bytes_max: impl Fn(&[u8], usize) -> Result<usize, E>,
 ) -> Result<(Bytes, Held), E>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -67,14 +69,13 @@ where
         return Err(Unreceived::NoRoom.into());
     }
     let began = Instant::now();
-    let mut whole = Vec::new();
-    let mut whole_max = usize::MAX;
+    let (mut whole, mut whole_max) = (Blocks::default(), usize::MAX);
     loop {
         let next = transfer.unless_evicted(body.frame());
-        let frame = match timeout_at(due(began, whole.len()), next).await {
+        let frame = match timeout_at(due(began, whole.len), next).await {
             Ok(Some(Some(Ok(frame)))) => frame,
             Ok(Some(Some(Err(error)))) => return Err(Unreceived::Broken(error.to_string()).into()),
-            Ok(Some(None)) => return Ok((whole.into(), held)),
+            Ok(Some(None)) => return Ok((whole.join(), held)),
             Ok(None) | Err(_) => return Err(Unreceived::TooSlow.into()),
         };
         // Trailers of a request mean nothing to us.
@@ -82,21 +83,16 @@ where
             continue;
         };
         transfer.moved(piece.len());
-        if whole.is_empty() && body.is_end_stream() {
-            bytes_max(&piece)?;
+        if whole.len == 0 && body.is_end_stream() {
+            bytes_max(&piece, piece.len())?;
             return Ok((piece, held));
         }
-        // Copied, because a small piece would keep the whole buffer that it was read into.
-        let needed = whole.len() + piece.len();
-        let capacity = needed.next_power_of_two().min(whole_max.max(needed));
-        if capacity > whole.capacity() {
-            if !held.grow_or_evict(capacity - whole.capacity()).await {
-                return Err(Unreceived::NoRoom.into());
-            }
-            whole.reserve_exact(capacity - whole.len());
+        let needed = open_bytes + Blocks::memory_for(whole.len + piece.len(), whole_max);
+        if needed > held.bytes() && !held.grow_or_evict(needed - held.bytes()).await {
+            return Err(Unreceived::NoRoom.into());
         }
-        whole.extend_from_slice(&piece);
-        whole_max = bytes_max(&whole)?;
+        whole.extend(&piece, whole_max);
+        whole_max = bytes_max(whole.start(), whole.len)?;
     }
 }
 

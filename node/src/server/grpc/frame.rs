@@ -82,7 +82,7 @@ pub async fn read_message(
     let (frame, held) = match body.at_once().await {
         Some(frame) => (frame, None),
         None => {
-            let frame_bytes = |so_far: &[u8]| check_length(so_far, bytes_max);
+            let frame_bytes = |start: &[u8], so_far| check_length(start, so_far, bytes_max);
             let (frame, held) = receive(connection, headers, body, frame_bytes).await?;
             (frame, Some(held))
         }
@@ -131,9 +131,9 @@ fn announced(so_far: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
 }
 
 /// How long the one frame of a unary call will be, at most.
-fn check_length(so_far: &[u8], bytes_max: usize) -> Result<usize, Status> {
-    let len = announced(so_far, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
-    if so_far.len() > len {
+fn check_length(start: &[u8], so_far: usize, bytes_max: usize) -> Result<usize, Status> {
+    let len = announced(start, bytes_max)?.unwrap_or(FRAME_HEADER_BYTES + bytes_max);
+    if so_far > len {
         return Err(Status::new(
             Code::Internal,
             "grpc: more bytes than the one message of a unary call announces",
@@ -143,7 +143,7 @@ fn check_length(so_far: &[u8], bytes_max: usize) -> Result<usize, Status> {
 }
 
 fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Status> {
-    let frame_bytes = check_length(&frame, bytes_max)?;
+    let frame_bytes = check_length(&frame, frame.len(), bytes_max)?;
     let Some(&flag) = frame.first().filter(|_| frame.len() >= FRAME_HEADER_BYTES) else {
         return Err(Status::new(
             Code::Internal,

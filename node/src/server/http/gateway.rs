@@ -80,7 +80,7 @@ async fn unary(
     body: Pieces,
 ) -> Result<Payload, Status> {
     let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
-    let check = |so_far: &[u8]| check_size(so_far.len(), bytes_max).map(|()| bytes_max);
+    let check = |_: &[u8], so_far| check_size(so_far, bytes_max).map(|()| bytes_max);
     let (json, held) = receive(connection, &head.headers, body, check).await?;
     let message = Message {
         bytes: from_json(described.input(), &json)?,
