@@ -347,6 +347,10 @@ const REMEDIES: &[(&str, &str)] = &[
         "Split the transaction, or raise --max-txn-ops of the members.",
     ),
     (
+        "corrupt cluster",
+        "A CORRUPT alarm stops all writes. `quorate alarm list` names the member to replace.",
+    ),
+    (
         "member not found",
         "See `quorate member list` for the members there are.",
     ),
@@ -380,7 +384,8 @@ const REMEDIES: &[(&str, &str)] = &[
     ),
     (
         "user name is empty",
-        "Auth is on. Log in with --user NAME, or show a certificate.",
+        "Auth is on. Log in with --user NAME. A certificate is a user only on members that have \
+         --client-cert-auth.",
     ),
     (
         "permission denied",

@@ -77,14 +77,13 @@ async fn a_corrupt_cluster_is_read_and_not_changed() {
 #[tokio::test]
 async fn leases_delete_no_keys_until_a_corruption_alarm_is_disarmed() {
     let lone = Lone::new().await;
-    let lease = json!({"ID": 1, "TTL": 3});
+    let [lease, later] = [(1, 4), (2, 6)].map(|(id, ttl)| json!({"ID": id, "TTL": ttl}));
+    post(&lone, "", "lease/grant", &later);
     post(&lone, "", "lease/grant", &lease);
     lone.put("a", 1, 1).await;
     alarm(&lone, "ACTIVATE", "CORRUPT");
-    let left = || post(&lone, "", "lease/timetolive", &lease)["TTL"].clone();
-    until("the lease is due", async || left().is_null()).await;
-    // Nothing signals an expiry that does not happen. The leader looks for one many times a second.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let left = || post(&lone, "", "lease/timetolive", &later)["TTL"].clone();
+    until("the later lease is due too", async || left().is_null()).await;
     let count = || post(&lone, "", "kv/range", &json!({"key": "YQ=="}))["count"].clone();
     assert_eq!(count(), "1");
     alarm(&lone, "DEACTIVATE", "CORRUPT");

@@ -83,6 +83,14 @@ fn stalled_watchers(member: &Member, watchers: usize, start: i64) -> Http2 {
     client
 }
 
+/// Opens a connection that sends `bytes` and reads nothing.
+fn send(member: &Member, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", member.client_port())).expect("it listens");
+    // The member may reject a request before it has read all of it.
+    let _ = stream.write_all(bytes);
+    stream
+}
+
 /// Deletes `abuse/` once its watchers exist.
 fn delete_watched(member: &Member, watchers: usize) {
     wait_for("the watchers", || {
@@ -203,6 +211,36 @@ fn stalled_watchers_are_evicted_when_others_need_their_memory() {
 }
 
 #[test]
+fn stalled_watchers_are_evicted_over_http_1_too() {
+    let watch = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":1}}"#;
+    let len = u8::try_from(watch.len()).unwrap();
+    let upgrade = "GET /v3/watch HTTP/1.1\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\
+                   Sec-WebSocket-Key: a\r\n\r\n";
+    let requests = [
+        b"GET /watch?prefix=abuse/&revision=1 HTTP/1.1\r\n\r\n".to_vec(),
+        format!("POST /v3/watch HTTP/1.1\r\nContent-Length: {len}\r\n\r\n{watch}").into_bytes(),
+        [
+            upgrade.as_bytes(),
+            &[0x81, 0x80 | len, 0, 0, 0, 0],
+            watch.as_bytes(),
+        ]
+        .concat(),
+    ];
+    for request in requests {
+        let member = Member::with_a_key();
+        fill(&member, 20, &vec![b'x'; MB]);
+        survives(&member, || {
+            let open = || send(&member, &request);
+            let stalled = Vec::from_iter(std::iter::repeat_with(open).take(scaled(90)));
+            wait_for("an eviction", || {
+                member.metric("quorate_server_evictions_total") > 0
+            });
+            stalled
+        });
+    }
+}
+
+#[test]
 fn fan_out_does_not_cost_memory_for_each_watcher_and_event() {
     let member = Member::with_a_key();
     fill(&member, 4000, b"");
@@ -262,12 +300,7 @@ fn half_sent_requests_are_bounded() {
         MB + 1000
     );
     let half = [head.into_bytes(), vec![b'x'; MB]].concat();
-    let open = || {
-        let mut stream = TcpStream::connect(("127.0.0.1", member.client_port())).unwrap();
-        // The member may reject the request before it has read all of it.
-        let _ = stream.write_all(&half);
-        stream
-    };
+    let open = || send(&member, &half);
     survives(&member, || {
         Vec::from_iter(std::iter::repeat_with(open).take(scaled(700)))
     });

@@ -255,6 +255,13 @@ impl Members {
         } else {
             (from.read_all()?, FeatureLevel::FIRST)
         };
+        if feature_level < FeatureLevel::FIRST {
+            return Err(DecodeError::Unknown {
+                what: "feature level",
+                number: feature_level.0.into(),
+                at: input.len() - 1,
+            });
+        }
         Ok(Self {
             cluster,
             members,

@@ -178,7 +178,7 @@ impl Service {
         match member.phase {
             Phase::Stopping => "stopping".to_owned(),
             Phase::Repairing => RequestError::Repairing.to_string(),
-            Phase::Doubted | Phase::Stale | Phase::Fenced => self.phase_error(&member).to_string(),
+            Phase::Doubted | Phase::Stale | Phase::Fenced => self.phase_reason(&member).to_string(),
             Phase::Unjoined | Phase::Joined | Phase::Removed => String::new(),
         }
     }

@@ -223,7 +223,7 @@ impl Service {
     pub(super) fn check_joined(&self, member: &MemberStatus) -> Result<(), Status> {
         match member.phase {
             Phase::Joined => Ok(()),
-            _ => Err(self.phase_error(member).into()),
+            _ => Err(self.phase_error(member)),
         }
     }
 
@@ -247,11 +247,18 @@ impl Service {
 
     pub(super) fn reader(&self) -> Result<Arc<Reader>, Status> {
         let reader = self.handle.reader();
-        reader.ok_or_else(|| self.phase_error(&self.handle.status()).into())
+        reader.ok_or_else(|| self.phase_error(&self.handle.status()))
     }
 
     /// Why a member that stands so serves nothing.
-    pub(super) fn phase_error(&self, member: &MemberStatus) -> RequestError {
+    pub(super) fn phase_error(&self, member: &MemberStatus) -> Status {
+        match member.phase {
+            Phase::Unjoined if self.config.starts_from_flags => errors::STILL_JOINING,
+            _ => self.phase_reason(member).into(),
+        }
+    }
+
+    pub(super) fn phase_reason(&self, member: &MemberStatus) -> RequestError {
         match member.phase {
             Phase::Unjoined => RequestError::Unjoined,
             Phase::Repairing => RequestError::Repairing,

@@ -115,7 +115,8 @@ impl Call<'_> {
     /// the member has a state that includes every acknowledged write, or has found no quorum.
     pub(crate) async fn settled_status(self) -> Result<Standing, Status> {
         let service = &self.client.service;
-        service.state_opened().await?;
+        // People ask for the status of a member that cannot join, so they get the reason soon.
+        service.state_opened(service.peer_timeout()).await?;
         service.reader()?;
         service.awake().await;
         let standing = self.status().await?;

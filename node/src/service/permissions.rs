@@ -239,7 +239,7 @@ impl<'a> Call<'a> {
         let member = service.handle.status();
         let is_serving = matches!(member.phase, Phase::Joined | Phase::Stopping);
         if !is_serving && served_by != ServedBy::Nodes {
-            return Err(service.phase_error(&member).into());
+            return Err(service.phase_error(&member));
         }
         if member.is_standby && served_by == ServedBy::Voters {
             return Err(errors::NOT_SUPPORTED_FOR_LEARNER);

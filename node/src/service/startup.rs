@@ -19,11 +19,11 @@ impl Service {
         if self.is_awake.load(Ordering::Relaxed) {
             return Ok(());
         }
-        Box::pin(self.state_opened()).await
+        Box::pin(self.state_opened(STATE_TIMEOUT)).await
     }
 
     /// Like [`Service::started`], but also waits while a snapshot replaces the state.
-    pub(super) async fn state_opened(&self) -> Result<(), Status> {
+    pub(super) async fn state_opened(&self, timeout: Duration) -> Result<(), Status> {
         let obstacle = || match self.member().phase {
             Phase::Unjoined if self.config.starts_from_flags => Some(errors::STILL_JOINING),
             Phase::Joined if self.handle.reader().is_none() => Some(errors::STATE_NOT_OPEN),
@@ -34,7 +34,7 @@ impl Service {
                 self.clock.timer(POLL_INTERVAL).await;
             }
         };
-        match within(&*self.clock, STATE_TIMEOUT, opened).await {
+        match within(&*self.clock, timeout, opened).await {
             Some(()) => Ok(()),
             None => obstacle().map_or(Ok(()), Err),
         }
@@ -57,8 +57,13 @@ impl Service {
         has_caught_up.then_some(()).ok_or(errors::NOT_CAUGHT_UP)
     }
 
+    /// Returns how long a request waits for the other members while this one starts.
+    pub(super) fn peer_timeout(&self) -> Duration {
+        Duration::from_millis(WAKING_ELECTIONS * self.config.election_ms)
+    }
+
     pub(super) async fn wake_up(&self) {
-        let patience = Duration::from_millis(WAKING_ELECTIONS * self.config.election_ms);
+        let patience = self.peer_timeout();
         let outcome = within(&*self.clock, patience, self.handle.read_barrier()).await;
         if outcome == Some(Ok(())) {
             self.has_caught_up.store(true, Ordering::Relaxed);

@@ -152,6 +152,25 @@ fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
 }
 
+impl Options {
+    /// Draws the newer options. They come last, so that most seeds keep their history.
+    fn draw_additions(&mut self, tape: &mut Tape) {
+        self.traps = tape.chance(120) && !self.disaster;
+        self.starvation = tape.chance(100);
+        self.stop_questions = tape.chance(30);
+        if self.seed >= FIRST_WATCHED_SEED {
+            self.watchers = maybe(tape, 700, &[1, 3]);
+            self.holders = maybe(tape, 600, &[1, 4]);
+            self.compares = tape.chance(500);
+        }
+        if self.has_levels && !self.operator {
+            self.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
+            self.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
+        }
+        self.has_auth = self.seed >= FIRST_AUTH_SEED && !self.operator && tape.chance(700);
+    }
+}
+
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = " --nodes";
@@ -220,20 +239,7 @@ impl Mixture for Options {
         if options.disaster {
             (options.changes_ms, options.damage, options.data_loss) = (0, 0, 0);
         }
-        // What is new is drawn last, so that most seeds keep their history.
-        options.traps = tape.chance(120) && !options.disaster;
-        options.starvation = tape.chance(100);
-        options.stop_questions = tape.chance(30);
-        if seed >= FIRST_WATCHED_SEED {
-            options.watchers = maybe(tape, 700, &[1, 3]);
-            options.holders = maybe(tape, 600, &[1, 4]);
-            options.compares = tape.chance(500);
-        }
-        if options.has_levels && !options.operator {
-            options.upgrades_ms = maybe(tape, 300, &[1000, 4000]);
-            options.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
-        }
-        options.has_auth = seed >= FIRST_AUTH_SEED && !options.operator && tape.chance(700);
+        options.draw_additions(tape);
         options
     }
 

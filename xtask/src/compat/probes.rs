@@ -109,7 +109,7 @@ fn within(dir: &Path, line: &str) -> String {
 
 /// Restarts the first member with more flags.
 fn restart(cluster: &mut Cluster, dir: &Path, flags: &str) -> Result<()> {
-    cluster.stop(0)?;
+    cluster.kill(0);
     let flags = flags.split_whitespace().map(|flag| within(dir, flag));
     cluster.spawn(0, &Vec::from_iter(flags))?;
     cluster.wait_healthy()

@@ -483,6 +483,8 @@ pub async fn http1_with<S, F>(
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
             .max_headers(100)
+            // Otherwise hyper copies a response into a buffer of its own, which is not counted.
+            .writev(true)
             .max_buf_size(HEADER_BYTES_MAX as usize)
             .serve_connection(TokioIo::new(io), service)
             .with_upgrades()

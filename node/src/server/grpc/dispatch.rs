@@ -9,6 +9,7 @@ use super::inspect;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::txn_wire;
+use super::upgrade;
 use crate::server::context::Context;
 use crate::service::{Call, Claim, Code, MembershipView, Service, Status};
 use bytes::Bytes;
@@ -80,10 +81,8 @@ pub async fn answer(
         | Rpc::MoveLeader
         | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
         Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
-        Rpc::Versions => Box::pin(super::upgrade::versions(call, message)).await,
-        Rpc::RaiseFeatureLevel => {
-            Box::pin(super::upgrade::raise_feature_level(call, message)).await
-        }
+        Rpc::Versions => Box::pin(upgrade::versions(call, message)).await,
+        Rpc::RaiseFeatureLevel => Box::pin(upgrade::raise_feature_level(call, message)).await,
         Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),

@@ -127,8 +127,8 @@ impl From<Status> for Problem {
             ),
             Code::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "Try again, or ask another member. A write may have happened: read before \
-                 repeating it.",
+                "Try again, or ask another member. If this was a write, it may have happened: read \
+                 before repeating it.",
             ),
             Code::DeadlineExceeded => (
                 StatusCode::GATEWAY_TIMEOUT,

@@ -31,6 +31,7 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
         return Err(Problem {
             status: StatusCode::GONE,
             message: compacted(first),
+            remedy: "List the keys again, and watch from the revision after that list.".to_owned(),
             ..errors::COMPACTED.into()
         });
     }

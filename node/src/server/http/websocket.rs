@@ -1,5 +1,5 @@
 //! The gateway's streams over a WebSocket, for browsers, which cannot send while they receive:
-//! one JSON message to a frame.
+//! each WebSocket message is one JSON message.
 //!
 //! Must not know: any call in particular.
 
@@ -16,13 +16,16 @@ use sha1::{Digest, Sha1};
 use std::future::ready;
 use std::pin::pin;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_util::sync::CancellationToken;
 
 /// RFC 6455, 1.3.
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// Of a request. A frame is buffered before it is counted, and streams take only small ones.
+/// The largest request, and the largest fragment of a response. The buffers of a WebSocket are not
+/// counted, and they never shrink.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
 pub type Messages = BoxStream<'static, Result<Bytes, Error>>;
@@ -80,8 +83,13 @@ where
     let lines = call(frames.map_ok(Message::into_data).chain(ending).boxed());
     let mut lines = pin!(lines.take_until(left.cancelled()));
     while let Some(line) = lines.next().await {
-        let text = String::from_utf8_lossy(line.trim_ascii());
-        sink.send(Message::text(&*text)).await.ok()?;
+        let (mut rest, mut kind) = (line.slice_ref(line.trim_ascii()), Data::Text);
+        while !rest.is_empty() {
+            let piece = rest.split_to(rest.len().min(FRAME_BYTES_MAX));
+            let frame = Frame::message(piece, OpCode::Data(kind), rest.is_empty());
+            sink.send(Message::Frame(frame)).await.ok()?;
+            kind = Data::Continue;
+        }
     }
     sink.close().await.ok()
 }
