@@ -35,6 +35,13 @@ async fn a_watch_runs_over_a_websocket_and_ends_with_it() {
     assert!(next().await.contains(r#""created":true"#));
     lone.put("a", 1, 0).await;
     assert!(next().await.contains(r#""value":"eA==""#));
+    // A large message is sent in fragments, which the client joins.
+    lone.put("a", 300_000, 0).await;
+    assert!(
+        next()
+            .await
+            .ends_with(&format!("{}\"}}}}]}}}}", "eHh4".repeat(100_000)))
+    );
     socket.close(None).await.unwrap();
     let watchers = async || lone.metric("etcd_debugging_mvcc_watcher_total") == 0;
     until("the watcher has ended", watchers).await;
