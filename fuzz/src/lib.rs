@@ -9,18 +9,14 @@ mod recovery;
 mod text_formats;
 mod wire;
 
-// The `txn` language is part of a binary, so its modules are compiled here a second time.
+// The `txn` language is part of a binary. These modules are symbolic links to its files.
 #[allow(dead_code, reason = "only the parser is called")]
-#[path = "../../cli/src/failure.rs"]
 mod failure;
 #[allow(dead_code, reason = "only the parser is called")]
-#[path = "../../cli/src/input.rs"]
 mod input;
 #[allow(dead_code, reason = "only the parser is called")]
-#[path = "../../cli/src/text.rs"]
 mod text;
 #[allow(dead_code, reason = "only the parser is called")]
-#[path = "../../cli/src/txn_script.rs"]
 mod txn_script;
 
 /// A function that checks one input.

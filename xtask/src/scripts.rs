@@ -22,7 +22,10 @@ pub fn run() -> Result<()> {
     with(&[".go"]).into_iter().try_for_each(go_file)?;
     javascript(&with(&[".js", ".mjs", ".cjs", ".jsx", ".ts", ".tsx"]))?;
     packages::need("shellcheck", "shellcheck")?;
-    shell::run("shellcheck", &with(&[".sh", ".ci/run"]))
+    shell::run(
+        "shellcheck",
+        &with(&[".sh", ".ci/run", "/postinst", "/prerm"]),
+    )
 }
 
 fn select<'a>(files: &[&'a str], exempt: &str, endings: &[&str]) -> Vec<&'a str> {

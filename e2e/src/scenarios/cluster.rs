@@ -7,6 +7,7 @@ use super::follow::{Follow, Objects, lock, text};
 use crate::image::METRICS_PORT;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -30,7 +31,7 @@ pub struct Cluster {
     kube: Kube,
     namespace: String,
     name: String,
-    object: Follow,
+    object: RefCell<Follow>,
     pods: Follow,
     down: Arc<Mutex<Down>>,
 }
@@ -96,8 +97,6 @@ impl Cluster {
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         let name = said.trim().rsplit('/').next().unwrap_or_default();
         let scope = ["--namespace", namespace];
-        let field = format!("--field-selector=metadata.name={name}");
-        let objects = [&["kvclusters"], &scope[..], &[&field]].concat();
         let label = format!(
             "--selector=app.kubernetes.io/instance={name},app.kubernetes.io/component=node"
         );
@@ -109,7 +108,7 @@ impl Cluster {
             kube: kube.clone(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            object: Follow::start(kube, &objects, Box::new(|_, _| {}))?,
+            object: RefCell::new(follow_object(kube, namespace, name)?),
             pods: Follow::start(kube, &pods, Box::new(each))?,
             down,
         })
@@ -185,7 +184,7 @@ impl Cluster {
 
     /// The object as it was last seen.
     pub fn object(&self) -> Value {
-        let mut objects = self.object.objects();
+        let mut objects = self.object.borrow().objects();
         objects.remove(&self.name).unwrap_or_default()
     }
 
@@ -197,6 +196,13 @@ impl Cluster {
         Ok(pod)
     }
 
+    /// Starts a new watch of the object. The API server ends the old one when the CRD changes.
+    pub fn follow_again(&self) -> Result<()> {
+        self.object
+            .replace(follow_object(&self.kube, &self.namespace, &self.name)?);
+        Ok(())
+    }
+
     /// Waits until the object is as it should.
     pub fn wait(
         &self,
@@ -206,6 +212,7 @@ impl Cluster {
     ) -> Result<()> {
         let there = |objects: &Objects| objects.get(&self.name).is_some_and(&holds);
         self.object
+            .borrow()
             .wait(what, longest, there)
             .map_err(|error| error.context(self.evidence()))
     }
@@ -317,6 +324,12 @@ impl Cluster {
             .kubectl(&["delete", "namespace", &self.namespace, "--wait=false"])
             .map(drop)
     }
+}
+
+fn follow_object(kube: &Kube, namespace: &str, name: &str) -> Result<Follow> {
+    let field = format!("--field-selector=metadata.name={name}");
+    let args = ["kvclusters", "--namespace", namespace, &field];
+    Follow::start(kube, &args, Box::new(|_, _| {}))
 }
 
 pub fn has(object: &Value, type_: &str, status: &str) -> bool {

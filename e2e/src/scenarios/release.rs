@@ -20,6 +20,7 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
         let before = cluster.pods();
         chart::upgrade(kube, &[])?;
         chart::wait_for_passes(kube)?;
+        cluster.follow_again()?;
         ensure!(
             cluster.pods() == before,
             "the new operator has restarted members"

@@ -1,0 +1,1 @@
+../../cli/src/input.rs

@@ -1,0 +1,1 @@
+../../cli/src/txn_script.rs
