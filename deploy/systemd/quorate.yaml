@@ -1,7 +1,7 @@
 # The configuration of one member. The keys are the flags of `quorate node --help`.
 #
 # These values create a cluster of one member that only local clients can reach. Edit them before
-# the first start: the keys that begin with `initial-` are ignored once the data directory exists.
+# the first start: the keys that begin with `initial-` are ignored at later starts.
 name: default
 data-dir: /var/lib/quorate/default
 

@@ -2,10 +2,12 @@
 //!
 //! The script of each shell only hands the line to `quorate __complete`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Arg, Args, Command, FromArgMatches as _, ValueEnum};
 use quorate_api::inspect::v1::ChildrenRequest;
+use quorate_node::flags::{self, CalledAs, Request};
 
 use super::tree::children;
 use crate::client::Client;
@@ -92,6 +94,7 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     let (command, argument) = place(&cli, words.get(1..).unwrap_or_default());
     let name = argument.and_then(|it| Some(it.get_value_names()?.first()?.as_str()));
     let mut found: Vec<String> = match (argument, name) {
+        _ if word.starts_with('-') && command.get_name() == "node" => node_flags(),
         _ if word.starts_with('-') => command
             .get_arguments()
             .filter_map(|it| Some(format!("--{}", it.get_long()?)))
@@ -122,6 +125,22 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-:@+,=".contains(c);
     found.retain(|it| it.starts_with(word) && it.chars().all(is_plain));
     found
+}
+
+/// Returns the flags in the help of `quorate node`, which has its own parser.
+fn node_flags() -> Vec<String> {
+    let asked = flags::parse(
+        CalledAs::QuorateNode,
+        &["--help".to_owned()],
+        &BTreeMap::new(),
+    );
+    let Ok(Request::Print(help)) = asked else {
+        return Vec::new();
+    };
+    let rows = help
+        .lines()
+        .filter_map(|line| line.strip_prefix("  --")?.split(' ').next());
+    rows.map(|name| format!("--{name}")).collect()
 }
 
 /// The command that these words have reached, and what the next word is a value of.
@@ -179,4 +198,18 @@ async fn keys(tree: &Command, words: &[String], word: &str) -> Option<Vec<String
         names.push(word.to_owned());
     }
     Some(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn node_completes_its_own_flags() {
+        let tree = Command::new("quorate").subcommand(Command::new("node"));
+        assert_eq!(
+            complete(&tree, "quorate node --conf").await,
+            ["--config-file"]
+        );
+    }
 }

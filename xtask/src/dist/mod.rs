@@ -64,8 +64,8 @@ fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
     let name = format!("quorate-{VERSION}-{OS}-{}", architecture());
     let root = staging.join(&name);
     install_program(program, &root)?;
-    for file in ["LICENSE", "README.md"] {
-        install(&shell::root().join(file), &root.join(file), "644")?;
+    for (source, file) in [("LICENSE", "LICENSE"), ("docs/packages.md", "README.md")] {
+        install(&shell::root().join(source), &root.join(file), "644")?;
     }
     for file in ["quorate.service", "quorate.yaml"] {
         install(
