@@ -3,6 +3,7 @@
 //!
 //! Must not know: any message or call in particular.
 
+use super::render::render;
 use super::reply::{self, Payload};
 use super::websocket;
 use crate::server::conn::connection::{Connection, READ_ONLY};
@@ -25,8 +26,6 @@ use std::fmt::Display;
 use std::future::ready;
 use std::sync::Arc;
 
-/// A longer message is turned into JSON away from the threads that serve.
-const SHORT_BYTES: usize = 64 << 10;
 /// A value of three bytes takes hundreds while it is converted.
 const VALUES_MAX: usize = 1 << 15;
 
@@ -87,16 +86,11 @@ async fn unary(
         held: Some(held),
     };
     let frame = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
-    // It may wait for a thread.
-    let frame = connection.count(frame);
-    let is_short = frame.len() <= SHORT_BYTES;
+    let bytes = frame.len();
     let convert = move || to_json(&described.output(), &frame, ["", ""]);
-    let json = if is_short {
-        convert()
-    } else {
-        connection.client.offload(convert).await
-    };
-    Ok(Payload::Whole(json?))
+    Ok(Payload::Whole(
+        render(&connection.client, bytes, convert).await?,
+    ))
 }
 
 /// Requests are JSON objects in a row; each answer is a line, and a chunk, of its own.
@@ -157,10 +151,13 @@ async fn lines<E: Display + Send + 'static>(
     };
     let requests = stream::iter(first.map(Ok)).chain(requests).boxed();
     let answers = connection.open(method.rpc, metadata, requests).await?;
-    let lines = answers.map(move |frames| to_json(&output, &frames?, ["{\"result\":", "}\n"]));
-    let unsent = Arc::clone(&connection.client.unsent);
-    let lines = lines.map_ok(move |all| {
-        let all = unsent.count(all);
+    let client = Arc::new(connection.client.clone());
+    let lines = answers.and_then(move |frames| {
+        let (client, output, bytes) = (Arc::clone(&client), output.clone(), frames.len());
+        let convert = move || to_json(&output, &frames, ["{\"result\":", "}\n"]);
+        async move { Ok(client.unsent.count(render(&client, bytes, convert).await?)) }
+    });
+    let lines = lines.map_ok(|all| {
         let each = all.split_inclusive(|byte| *byte == b'\n');
         stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>())
     });

@@ -10,6 +10,7 @@ pub mod openapi;
 pub mod origin;
 pub mod probes;
 pub mod query;
+pub mod render;
 pub mod reply;
 pub mod routes;
 pub mod sse;

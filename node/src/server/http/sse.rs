@@ -4,10 +4,11 @@
 //! `Last-Event-ID` misses nothing and sees nothing twice.
 
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
+use super::render::render;
 use super::reply::{self, KeyValueJson, Payload, Problem, unless};
 use crate::server::percent;
 use crate::service::{Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse, errors};
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::stream::{self, StreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
 use quorate_kv::{Interval, Revision};
 use serde_json::json;
@@ -35,20 +36,20 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
             ..errors::COMPACTED.into()
         });
     }
-    let responses = stream::try_unfold(
+    let messages = stream::try_unfold(
         (watches, client.clone()),
         move |(watches, client)| async move {
             let batch = watches.next().await?;
-            let shown = batch
-                .iter()
-                .map(|response| Ok(client.unsent.count(show(response, start)?.into())));
-            Ok::<_, Status>(Some((
-                stream::iter(Vec::from_iter(shown)),
-                (watches, client),
-            )))
+            let events = batch.iter().flat_map(WatchResponse::events);
+            let bytes = events.map(|shared| shared.event.bytes()).sum();
+            let show_all = move || {
+                let shown = batch.iter().map(|response| show(response, start));
+                shown.collect::<Result<String, _>>().map(Into::into)
+            };
+            let text = client.unsent.count(render(&client, bytes, show_all).await?);
+            Ok::<_, Status>(Some((text, (watches, client))))
         },
     );
-    let messages = responses.try_flatten();
     let payload = Payload::until_error(unless(messages.boxed(), leader_lost), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
         format!(

@@ -120,9 +120,15 @@ impl Share {
 
     /// Counts bytes that are here already, until their last copy is dropped.
     pub(crate) fn count(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+        let _held = self.charge(bytes.len());
+        Bytes::from_owner(Counted { bytes, _held })
+    }
+
+    /// Counts memory that is in use already, even if that exceeds the budget.
+    pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> Held {
         let mut held = self.nothing();
-        held.add(self.capped(bytes.len()));
-        Bytes::from_owner(Counted { bytes, _held: held })
+        held.add(self.capped(bytes));
+        held
     }
 
     pub(crate) fn nothing(self: &Arc<Self>) -> Held {
