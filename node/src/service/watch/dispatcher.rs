@@ -255,9 +255,10 @@ fn dispatch_next(
     };
     let mut variants = Variants::new(&collected.events);
     for found in matches {
-        match variants.list(cursor, &found)? {
-            Some(list) => hand_out(service, &found, &list, held),
-            None => {
+        match variants.list(cursor, &found) {
+            Ok(Some(list)) => hand_out(service, &found, &list, held),
+            // An error affects only this group, because earlier groups already have the revision.
+            Ok(None) | Err(_) => {
                 held.deliver(service);
                 service.hub.lock().group_falls_behind(found.group, revision);
             }
