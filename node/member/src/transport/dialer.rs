@@ -134,17 +134,25 @@ impl Dialer {
         caller: Option<IpAddr>,
         hello: &Hello,
     ) -> Result<(PeerStream, HelloReply), ConnectError> {
-        self.negotiate(|capabilities| {
+        let attempt = |capabilities| {
             let stream = self.dial(urls, caller)?;
-            let reply = handshake(
-                &stream,
-                &Hello {
-                    capabilities,
-                    ..hello.clone()
-                },
-            )?;
-            Ok((stream, reply))
-        })
+            let hello = Hello {
+                capabilities,
+                ..hello.clone()
+            };
+            handshake(&stream, &hello).map(|reply| (stream, reply))
+        };
+        let (stream, reply) = self.negotiate(attempt)?;
+        let is_older = reply.capabilities.protocol < self.capabilities.protocol;
+        if !is_older || hello.purpose != Purpose::Messages {
+            return Ok((stream, reply));
+        }
+        // The peer may have been upgraded between two attempts. It would then count as an old
+        // member for as long as this connection lasts, and the feature level would never rise.
+        match attempt(self.capabilities.speaking(reply.capabilities.protocol + 1)) {
+            Err(ConnectError::Refused(HelloRefusal::Version)) => Ok((stream, reply)),
+            newer => newer,
+        }
     }
 
     /// Tries each protocol, the latest first. A peer closes the connection when it rejects one.
