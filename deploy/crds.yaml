@@ -1945,7 +1945,7 @@ spec:
                     default: 5m
                     description: "How long the quorum must have been lost before a recovery is started. Default: `5m`."
                     maxLength: 32
-                    pattern: ^([0-9]+h)?([0-9]+m)?([0-9]+s)?$
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
                 type: object
               repair:
@@ -1984,7 +1984,7 @@ spec:
                     default: 15m
                     description: "How long a new member may take to catch up. After that it is removed and added again. Default: `15m`."
                     maxLength: 32
-                    pattern: ^([0-9]+h)?([0-9]+m)?([0-9]+s)?$
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
                   lostVolume:
                     default: Replace
@@ -2817,7 +2817,7 @@ spec:
                         default: 2160h
                         description: "Validity of each certificate. Certificates are renewed after two thirds of it. Default: `2160h`."
                         maxLength: 32
-                        pattern: ^([0-9]+h)?([0-9]+m)?([0-9]+s)?$
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                         type: string
                       issuerRef:
                         description: The cert-manager issuer. Required with mode `CertManager`.
@@ -2909,7 +2909,7 @@ spec:
                         default: 2160h
                         description: "Validity of each certificate. Certificates are renewed after two thirds of it. Default: `2160h`."
                         maxLength: 32
-                        pattern: ^([0-9]+h)?([0-9]+m)?([0-9]+s)?$
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                         type: string
                       issuerRef:
                         description: The cert-manager issuer. Required with mode `CertManager`.
@@ -2993,7 +2993,7 @@ spec:
                     default: 10m
                     description: "How long a restarted member may take to be ready before the update is reported as stalled. Default: `10m`."
                     maxLength: 32
-                    pattern: ^([0-9]+h)?([0-9]+m)?([0-9]+s)?$
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
                   strategy:
                     default: RollingLeaderLast

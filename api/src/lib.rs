@@ -16,7 +16,10 @@ mod kubernetes;
 pub mod limits;
 pub mod moment;
 pub mod settings;
+pub mod text;
 pub mod tls;
+pub mod units;
+pub mod yaml;
 
 /// Keys with their history, and changes of them.
 pub mod mvccpb {

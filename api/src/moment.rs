@@ -2,7 +2,10 @@
 //!
 //! Must not know: what time it is.
 
-use jiff::Timestamp;
+use crate::text::excerpt;
+use crate::units::duration_ms;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, civil};
 use std::fmt;
 use std::str::FromStr;
 
@@ -28,24 +31,19 @@ impl Moment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoMoment {
     Unreadable(String),
-    /// The history is looked up by the second, so the answer would be that of another moment.
+    /// No longer returned: fractions of a second are accepted.
     TooExact(String),
 }
 
 impl fmt::Display for NoMoment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(text) => write!(
-                f,
-                "{text:?} is not a moment: write how long ago in one unit, such as 90s, 10m, 2h or \
-                 7d, or a time with its zone, such as 2026-01-31T14:30:00Z"
-            ),
-            Self::TooExact(text) => write!(
-                f,
-                "{text:?} has a fraction of a second: give a whole second, or read at the revision \
-                 that the history shows for that change"
-            ),
-        }
+        let (Self::Unreadable(text) | Self::TooExact(text)) = self;
+        write!(
+            f,
+            "{:?} is not a point in time. Write how long ago it was, such as 90s, 1h30m or 7d, or \
+             a time such as 2026-01-31T14:30:00Z",
+            excerpt(text)
+        )
     }
 }
 
@@ -54,27 +52,27 @@ impl std::error::Error for NoMoment {}
 impl FromStr for Moment {
     type Err = NoMoment;
 
+    /// Parses a duration or a time. A time without a zone is in the zone of this machine.
     fn from_str(text: &str) -> Result<Self, NoMoment> {
-        let ago = || {
-            let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-            let scale_ms = match unit {
-                "s" => 1_000,
-                "m" => 60_000,
-                "h" => 3_600_000,
-                "d" => 86_400_000,
-                _ => return None,
-            };
-            number.parse::<u64>().ok()?.checked_mul(scale_ms)
-        };
-        let at = || {
-            let time: Timestamp = text.parse().ok()?;
-            u64::try_from(time.as_millisecond()).ok()
-        };
-        match ago().map(Self::Ago).or_else(|| at().map(Self::At)) {
-            Some(Self::At(ms)) if ms % 1000 != 0 => Err(NoMoment::TooExact(text.to_owned())),
-            moment => moment.ok_or_else(|| NoMoment::Unreadable(text.to_owned())),
-        }
+        parse(text.trim(), TimeZone::system).ok_or_else(|| NoMoment::Unreadable(text.to_owned()))
     }
+}
+
+fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone) -> Option<Moment> {
+    // A number without a unit is a revision.
+    if let Some(ms) = duration_ms(text.trim_end_matches("ago")).filter(|_| text != "0") {
+        return Some(Moment::Ago(ms));
+    }
+    let (text, is_utc) = (text.trim_end_matches(" UTC"), text.ends_with(" UTC"));
+    let joined = text.replace(" +", "+").replace(" -", "-");
+    let time = joined.parse::<Timestamp>().ok().or_else(|| {
+        // The parser of civil times would ignore a zone in brackets.
+        let civil: civil::DateTime = joined.parse().ok().filter(|_| !text.contains('['))?;
+        let zone = if is_utc { TimeZone::UTC } else { local_zone() };
+        // When clocks change, a local time exists twice or not at all.
+        zone.to_ambiguous_timestamp(civil).unambiguous().ok()
+    });
+    u64::try_from(time?.as_millisecond()).ok().map(Moment::At)
 }
 
 /// Milliseconds since 1970 as text, in UTC.
@@ -106,7 +104,7 @@ mod tests {
             "-1m",
             "10x",
             "yesterday",
-            "2026-01-31",
+            "2026-01-31T10:00[Europe/Berlin]",
             "1969-12-31T00:00:00Z",
         ] {
             let error = bad.parse::<Moment>().expect_err(bad).to_string();
@@ -116,9 +114,19 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_of_a_second_is_refused_rather_than_dropped() {
-        let text = shown(86_400_123);
-        assert_eq!(text.parse::<Moment>(), Err(NoMoment::TooExact(text)));
+    fn times_are_accepted_as_tools_print_them() {
+        let berlin = || TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for (text, expected) in [
+            (&*shown(86_400_123), Some(Moment::At(86_400_123))),
+            ("1970-01-02 01:00:00", Some(Moment::At(86_400_000))),
+            ("1970-01-02 00:00:00 UTC", Some(Moment::At(86_400_000))),
+            ("1970-01-02 02:00:00 +0200", Some(Moment::At(86_400_000))),
+            ("1970-01-02", Some(Moment::At(82_800_000))),
+            ("1h30m ago", Some(Moment::Ago(5_400_000))),
+            ("2026-10-25 02:30:00", None),
+        ] {
+            assert_eq!(parse(text, berlin), expected, "{text}");
+        }
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub fn read(bytes: &[u8]) -> Result<BTreeMap<&'static str, String>, ReadError> {
     if bytes.len() > BYTES_MAX {
         return Err(ReadError::Long(bytes.len()));
     }
-    let text = std::str::from_utf8(bytes).map_err(|_| ReadError::Text)?;
+    let text = crate::text::decode(bytes).map_err(|_| ReadError::Text)?;
     let mut settings = BTreeMap::new();
     for (line, content) in (1..).zip(text.lines()) {
         let content = content.trim();
@@ -142,7 +142,7 @@ mod tests {
                 "line 2: log-level is there twice",
             ),
             (b"=", "line 1: \"\" cannot change"),
-            (b"\xff\xfe", "not UTF-8"),
+            (b"gr\xf6\xdfe", "not UTF-8"),
             (&[b'#'; BYTES_MAX + 1], "16385 bytes; 16384 are allowed"),
         ];
         for (bytes, part) in table {

@@ -70,7 +70,7 @@ pub enum Command {
     /// Print keys as lines of JSON.
     Export(commands::export::ExportArgs),
     /// Write the keys of an export.
-    Import(commands::export::ImportArgs),
+    Import(commands::import::ImportArgs),
     /// Make a prefix equal to a directory or to another prefix.
     Sync(commands::sync::SyncArgs),
     /// Run a transaction read from standard input.

@@ -335,6 +335,10 @@ const REMEDIES: &[(&str, &str)] = &[
         "Split the request, or raise --max-request-bytes of the members.",
     ),
     (
+        "message larger than max",
+        "Split the request, or raise --max-request-bytes of the members.",
+    ),
+    (
         "too many requests",
         "The cluster is busy and changed nothing. Try again in a moment.",
     ),
@@ -402,7 +406,7 @@ const REMEDIES: &[(&str, &str)] = &[
     ("not leader", "Leadership has moved. Run the command again."),
     (
         "requested lease not found",
-        "The lease has ended. Grant a new one, or leave out --lease.",
+        "The lease has expired or was revoked. `quorate lease list` shows those that exist.",
     ),
 ];
 

@@ -16,14 +16,14 @@ use crate::options::Common;
 use crate::security::{TLS_OPTIONS, TlsArgs};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, expecting = "an object with `contexts`")]
 pub struct Contexts {
     pub current: Option<String>,
     pub contexts: BTreeMap<String, Context>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "an object with `endpoints`")]
 pub struct Context {
     pub endpoints: String,
     pub user: Option<String>,
@@ -53,7 +53,11 @@ impl Contexts {
             ))
         };
         match std::fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|why| wrong(why.to_string())),
+            Ok(bytes) => {
+                let json =
+                    quorate_api::text::json(&bytes).map_err(|why| wrong(format!("it {why}")))?;
+                serde_json::from_slice(&json).map_err(|why| wrong(why.to_string()))
+            }
             Err(why) if why.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(why) => Err(wrong(why.to_string())),
         }

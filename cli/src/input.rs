@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 /// Most bytes taken from a file or from standard input. Members refuse far smaller requests; this
 /// only keeps a mistaken pipe from filling the memory.
-pub const INPUT_BYTES_MAX: u64 = 64 << 20;
+const INPUT_BYTES_MAX: u64 = 64 << 20;
 
 /// The keys a command works on.
 #[derive(Args, Debug)]
@@ -189,7 +189,7 @@ fn read_bounded(source: impl Read, name: &str) -> std::io::Result<Result<Vec<u8>
     source.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > INPUT_BYTES_MAX {
         return Ok(Err(Failure::usage(format!(
-            "{name} holds more than {} MiB, which no member accepts. Nothing was sent.",
+            "{name} holds more than {} MiB, which is the limit. Check that it is the right input.",
             INPUT_BYTES_MAX >> 20
         ))));
     }
@@ -202,6 +202,12 @@ pub fn parse_count(text: &str) -> Result<i64, String> {
         Ok(number) if number >= 0 => Ok(number),
         _ => Err("use a whole number, 0 or greater".to_owned()),
     }
+}
+
+/// Reads the time to live of a lease, in seconds.
+pub fn parse_ttl(text: &str) -> Result<i64, String> {
+    let why = "use whole seconds, such as 30, 30s or 1h30m";
+    quorate_api::units::ttl_seconds(text).ok_or_else(|| why.to_owned())
 }
 
 /// Reads a lease ID in hexadecimal.

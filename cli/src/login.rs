@@ -69,10 +69,22 @@ impl Login {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         if let (None, Some(request)) = (&token.0, &self.request) {
-            match api::auth(channel.clone())
-                .authenticate(request.clone())
-                .await
+            let mut stub = api::auth(channel.clone());
+            let mut answer = stub.authenticate(request.clone()).await;
+            // `QUORATE_PASSWORD=$(cat FILE)` keeps the BOM and the CR that `user add` has dropped.
+            if answer
+                .as_ref()
+                .is_err_and(|it| it.code() == tonic::Code::InvalidArgument)
+                && let Ok(password) = crate::password::parse(request.password.as_bytes())
+                && password != request.password
+                && !request.password.contains('\n')
             {
+                let name = request.name.clone();
+                answer = stub
+                    .authenticate(AuthenticateRequest { name, password })
+                    .await;
+            }
+            match answer {
                 Ok(answer) => token.0 = answer.get_ref().token.parse().ok(),
                 Err(status) if status.message().ends_with("authentication is not enabled") => {}
                 // etcd gives it the code of an outage.

@@ -20,10 +20,12 @@ mod launch;
 mod login;
 mod options;
 mod output;
+mod password;
 mod past;
 mod security;
 mod text;
 mod txn_script;
+mod words;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -34,8 +36,8 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use crate::args::{Cli, Command};
 use crate::commands::{
     auth, bench, blame, compact, completion, context, del, diff, edit, endpoint_health, export,
-    get, history, lease, list, lock, maintenance, member, migrate, move_leader, operator, probe,
-    put, report, shell, snapshot, status, sync, top, tree, txn, up, version, watch,
+    get, history, import, lease, list, lock, maintenance, member, migrate, move_leader, operator,
+    probe, put, report, shell, snapshot, status, sync, top, tree, txn, up, version, watch,
 };
 use crate::failure::Failure;
 use crate::options::Common;
@@ -124,7 +126,7 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
         Command::Diff(args) => block_on(diff::diff(args, &common)),
         Command::Revert(args) => block_on(diff::revert(args, &common)),
         Command::Export(args) => block_on(export::export(args, &common)),
-        Command::Import(args) => block_on(export::import(args, &common)),
+        Command::Import(args) => block_on(import::run(args, &common)),
         Command::Sync(args) => block_on(sync::run(args, &common)),
         Command::Top(args) => block_on(top::run(args, &common)),
         Command::Report(args) => block_on(report::run(&args, &common)),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use quorate_api::units::{self, DURATION_EXAMPLES};
 
 use crate::endpoints::Endpoints;
 use crate::login::LoginArgs;
@@ -36,9 +37,17 @@ pub struct Common {
     )]
     pub context: Option<String>,
     /// How to print the result; each command has a fitting default.
-    #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT")]
+    #[arg(
+        long,
+        short = 'o',
+        alias = "write-out",
+        short_alias = 'w',
+        global = true,
+        value_enum,
+        value_name = "FORMAT"
+    )]
     pub output: Option<Format>,
-    /// Longest time the whole command may take, such as 500ms, 5s or 2m; a bare number is seconds.
+    /// Longest time the whole command may take, such as 500ms or 1m30s; a bare number is seconds.
     #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
     pub timeout: Option<Duration>,
     /// Who asks.
@@ -66,22 +75,10 @@ pub enum Format {
     Simple,
 }
 
-/// Reads a time span: `500ms`, `5s`, `2m`, or a number of seconds.
+/// Reads a time limit. A number without a unit counts seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    const REMEDY: &str = "write a time such as 500ms, 5s or 2m";
-    let digits = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| REMEDY.to_owned())?;
-    let scale_ms: u64 = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(REMEDY.to_owned()),
-    };
-    let ms = number.saturating_mul(scale_ms);
+    let ms = units::duration_or_seconds_ms(text)
+        .ok_or_else(|| format!("write a duration such as {DURATION_EXAMPLES}"))?;
     if ms == 0 {
         return Err("the time limit must be longer than zero".to_owned());
     }
@@ -100,16 +97,7 @@ mod tests {
         assert_eq!(parse_duration("5"), Ok(Duration::from_secs(5)));
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
-        for wrong in [
-            "",
-            "s",
-            "5x",
-            "-1",
-            "0",
-            "1.5s",
-            "25h",
-            "99999999999999999999",
-        ] {
+        for wrong in ["", "s", "5x", "-1", "0", "25h", "99999999999999999999"] {
             assert!(parse_duration(wrong).is_err(), "{wrong:?} was accepted");
         }
     }

@@ -25,7 +25,7 @@ impl FromStr for When {
             _ => text
                 .parse()
                 .map(Self::Moment)
-                .map_err(|why| format!("{why}; or a revision, such as 42")),
+                .map_err(|why| format!("{why}. A number, such as 42, is a revision")),
         }
     }
 }
@@ -47,7 +47,7 @@ impl When {
 
 #[derive(Args, Debug)]
 pub struct At {
-    /// As it was then: a revision, how long ago (90s, 10m, 2h, 7d), or a time as in RFC 3339.
+    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
     #[arg(long, alias = "rev", value_name = "WHEN")]
     at: Option<When>,
 }

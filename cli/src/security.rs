@@ -21,7 +21,7 @@ pub const TLS_OPTIONS: [&str; 5] = [
 
 /// What to trust and to show on connections over TLS.
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, expecting = "an object with TLS options")]
 #[command(next_help_heading = "TLS")]
 pub struct TlsArgs {
     /// Trust the members' certificates that this CA has signed (PEM); implies https.

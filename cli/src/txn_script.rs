@@ -1,8 +1,7 @@
 //! The small language in which `quorate txn` reads a transaction.
 //!
 //! One statement a line; `if` begins the conditions (`and` adds one), `then` and `else` begin the
-//! two branches, and each may carry its first statement on the same line. Words are separated by
-//! blanks; a word in double quotes may hold anything, with the escapes \n \t \r \\ \" and \xNN.
+//! two branches, and each may carry its first statement on the same line.
 //! Text in, request out: must not know files, terminals, connections.
 
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -12,6 +11,7 @@ use quorate_api::etcdserverpb::{
 };
 
 use crate::input::{Interval, parse_count, parse_lease};
+use crate::words::{self, Word};
 
 /// The language in a few lines, for `--help` and for error messages.
 pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND   TARGET: value version create mod lease; OP: = != < >
@@ -21,19 +21,21 @@ pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND   TARGET: va
         del KEY [END] [--prefix] [--from-key] [--prev-kv]
   else  ...                                the operations when a condition does not hold";
 
+/// No member accepts a larger transaction.
+const STATEMENTS_MAX: usize = 1 << 16;
+
 pub fn parse(script: &[u8]) -> Result<TxnRequest, String> {
-    let text = std::str::from_utf8(script).map_err(|error| {
-        let line = 1 + script[..error.valid_up_to()]
-            .iter()
-            .filter(|byte| **byte == b'\n')
-            .count();
-        format!("line {line}: not UTF-8; write other bytes as \\xNN inside double quotes")
-    })?;
+    let text = quorate_api::text::decode(script).map_err(|why| format!("it {why}"))?;
     let mut txn = TxnRequest::default();
     let mut section = None;
     for (number, line) in text.lines().enumerate() {
         statement(line, &mut section, &mut txn)
             .map_err(|why| format!("line {}: {why}", number + 1))?;
+        if txn.compare.len() + txn.success.len() + txn.failure.len() > STATEMENTS_MAX {
+            return Err(format!(
+                "it has more than {STATEMENTS_MAX} statements; split it"
+            ));
+        }
     }
     if txn.success.is_empty() && txn.failure.is_empty() && txn.compare.is_empty() {
         return Err("it is empty; write at least `then` and an operation".to_owned());
@@ -53,7 +55,7 @@ fn statement(
     section: &mut Option<Section>,
     txn: &mut TxnRequest,
 ) -> Result<(), String> {
-    let mut words = words(line)?;
+    let mut words = words::split(line)?;
     let keyword = words
         .first()
         .filter(|word| !word.quoted)
@@ -82,78 +84,6 @@ fn statement(
         Some(Section::If) => condition(words).map(|compare| txn.compare.push(compare)),
         Some(Section::Then) => operation(words).map(|op| txn.success.push(op)),
         Some(Section::Else) => operation(words).map(|op| txn.failure.push(op)),
-    }
-}
-
-/// One word of a line, without its quotes.
-struct Word {
-    bytes: Vec<u8>,
-    quoted: bool,
-}
-
-impl Word {
-    fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes).into_owned()
-    }
-}
-
-fn words(line: &str) -> Result<Vec<Word>, String> {
-    let mut words = Vec::new();
-    let mut chars = line.chars().peekable();
-    while let Some(&next) = chars.peek() {
-        if next.is_whitespace() {
-            chars.next();
-        } else if next == '#' {
-            break;
-        } else if next == '"' {
-            chars.next();
-            words.push(Word {
-                bytes: quoted(&mut chars)?,
-                quoted: true,
-            });
-            if chars.peek().is_some_and(|c| !c.is_whitespace()) {
-                return Err("put a blank after the closing quote".to_owned());
-            }
-        } else {
-            let mut bytes = Vec::new();
-            while let Some(c) = chars.next_if(|c| !c.is_whitespace()) {
-                if c == '"' {
-                    return Err("a quote inside a word; quote the whole word".to_owned());
-                }
-                bytes.extend(c.encode_utf8(&mut [0; 4]).as_bytes());
-            }
-            words.push(Word {
-                bytes,
-                quoted: false,
-            });
-        }
-    }
-    Ok(words)
-}
-
-fn quoted(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Vec<u8>, String> {
-    const ESCAPES: &str = "use one of \\n \\t \\r \\\\ \\\" \\xNN";
-    let mut bytes = Vec::new();
-    loop {
-        match chars.next() {
-            None => return Err("the closing quote is missing on this line".to_owned()),
-            Some('"') => return Ok(bytes),
-            Some('\\') => match chars.next() {
-                Some('n') => bytes.push(b'\n'),
-                Some('t') => bytes.push(b'\t'),
-                Some('r') => bytes.push(b'\r'),
-                Some(c @ ('\\' | '"')) => bytes.push(c as u8),
-                Some('x') => {
-                    let mut digit = || chars.next().and_then(|c| c.to_digit(16));
-                    let (Some(high), Some(low)) = (digit(), digit()) else {
-                        return Err(format!("\\x needs two hexadecimal digits; {ESCAPES}"));
-                    };
-                    bytes.push((high * 16 + low) as u8);
-                }
-                _ => return Err(format!("unknown escape; {ESCAPES}")),
-            },
-            Some(c) => bytes.extend(c.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
     }
 }
 
@@ -314,7 +244,7 @@ fn operation(words: Vec<Word>) -> Result<RequestOp, String> {
 fn put(words: &[Word], flags: &Flags) -> Result<PutRequest, String> {
     flags.only("put", &["--lease", "--prev-kv"])?;
     let [key, value] = words else {
-        return Err("`put` takes a key and a value; quote what holds blanks".to_owned());
+        return Err("`put` takes a key and a value; quote text that contains spaces".to_owned());
     };
     let interval = interval(&key.bytes, None, false, false)?;
     Ok(PutRequest {
@@ -364,7 +294,7 @@ fn key_and_end(verb: &str, words: &[Word], flags: &Flags) -> Result<Interval, St
         [key] => interval(&key.bytes, None, prefix, from_key),
         [key, end] => interval(&key.bytes, Some(&end.bytes), prefix, from_key),
         _ => Err(format!(
-            "`{verb}` takes a key and perhaps a range end; quote what holds blanks"
+            "`{verb}` takes a key and perhaps a range end; quote text that contains spaces"
         )),
     }
 }
@@ -444,7 +374,7 @@ mod tests {
             ("then put a \"b", "line 1: the closing quote"),
             ("then put a \"\\q\"", "line 1: unknown escape"),
             ("then put a \"\\x1\"", "two hexadecimal digits"),
-            ("then put \"a\"b c", "blank after the closing quote"),
+            ("then put \"a\"b c", "space after the closing quote"),
             ("then get a --frob", "unknown flag --frob"),
             ("then del a --limit 3", "`del` has no --limit"),
             ("then get a --limit", "--limit needs a number"),
@@ -475,7 +405,7 @@ mod tests {
     #[test]
     fn other_bytes_than_utf8_are_refused_with_their_line() {
         let why = parse(b"then get a\nput b \xff").unwrap_err();
-        assert!(why.starts_with("line 2: not UTF-8"), "{why}");
+        assert!(why.contains("not valid UTF-8 at line 2"), "{why}");
     }
 
     #[test]

@@ -12,18 +12,23 @@ import { type Place, go, keysLink } from "./route";
 import { type Query, Search } from "./search";
 import { Tree } from "./tree";
 
-const UNITS_MS: Record<string, number> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+const UNITS_MS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
 
 /** Outlives the page, so that the tree is as it was left. */
 const openFolders = new Set<Bytes>();
 
 async function revisionOf(moment: string): Promise<number> {
   if (/^\d+$/.test(moment)) return Number(moment);
-  const [, amount, unit] = moment.match(/^(\d+) ?([smhd])$/) ?? [];
+  let agoMs: number | undefined;
+  const rest = moment.replace(/(\d*\.?\d+) ?(ms|[smhdw]) ?/g, (_, amount, unit) => {
+    agoMs = (agoMs ?? 0) + Number(amount) * UNITS_MS[unit];
+    return "";
+  });
+  const ago_ms = agoMs !== undefined && /^(ago)?$/.test(rest) ? Math.max(1, Math.ceil(agoMs)) : 0;
   const unix_ms = /^\d{4}-/.test(moment) ? Date.parse(moment.replace(" ", "T")) : NaN;
-  if (!unit && !(unix_ms > 0))
+  if (!ago_ms && !(unix_ms > 0))
     throw new Error(`“${moment}” is not a moment. Write it as one of the examples.`);
-  const request = unit ? { ago_ms: Math.max(1, Number(amount) * UNITS_MS[unit]) } : { unix_ms };
+  const request = ago_ms ? { ago_ms } : { unix_ms };
   return int((await call<{ revision: Int }>("history/revision", request)).revision);
 }
 

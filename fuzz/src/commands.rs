@@ -43,7 +43,8 @@ pub fn propose(store: &mut Store, command: &Arc<[u8]>) {
     }
 }
 
-/// Proposes the commands that `next` makes of the input. The store must be the same after a restart.
+/// Proposes the commands that `next` makes of the input. The store must be the same after a
+/// restart.
 fn run(bytes: &[u8], next: fn(&Store, &mut Input) -> Option<Arc<[u8]>>) {
     let (disk, mut input) = (SimDisk::new(1), Input(bytes));
     let mut store = open(&disk).expect("an empty disk");

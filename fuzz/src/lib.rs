@@ -18,6 +18,8 @@ mod input;
 mod text;
 #[allow(dead_code, reason = "only the parser is called")]
 mod txn_script;
+#[allow(dead_code, reason = "only the parser is called")]
+mod words;
 
 /// A function that checks one input.
 pub type Target = fn(&[u8]);

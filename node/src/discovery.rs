@@ -17,6 +17,55 @@ use std::time::Duration;
 const RESOLVERS: &str = "/etc/resolv.conf";
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The settings of the system's resolver.
+struct Resolver {
+    servers: Vec<SocketAddr>,
+    search: Vec<String>,
+    /// A name with fewer dots is tried with the search domains first.
+    ndots: usize,
+}
+
+impl Resolver {
+    fn parse(text: &str) -> Self {
+        let (mut servers, mut search, mut ndots) = (Vec::new(), Vec::new(), 1);
+        for line in text.lines() {
+            let mut words = line
+                .split_whitespace()
+                .take_while(|it| !it.starts_with(['#', ';']));
+            match words.next() {
+                Some("nameserver") => {
+                    let address = words.next().and_then(|word| word.parse().ok());
+                    servers.extend(address.map(|address| SocketAddr::new(address, 53)));
+                }
+                Some("search" | "domain") => search = words.map(str::to_owned).collect(),
+                Some("options") => {
+                    let given = words.find_map(|word| word.strip_prefix("ndots:")?.parse().ok());
+                    ndots = given.unwrap_or(ndots);
+                }
+                Some(_) | None => {}
+            }
+        }
+        Self {
+            servers,
+            search,
+            ndots,
+        }
+    }
+
+    /// Returns the absolute names to query for `name`, in order.
+    fn candidates(&self, name: &str) -> Vec<String> {
+        if let Some(absolute) = name.strip_suffix('.') {
+            return vec![absolute.to_owned()];
+        }
+        let domains = self.search.iter().map(|it| it.trim_end_matches('.'));
+        let domains = domains.filter(|domain| !domain.is_empty());
+        let mut names = Vec::from_iter(domains.map(|domain| format!("{name}.{domain}")));
+        let is_qualified = name.matches('.').count() >= self.ndots;
+        names.insert(if is_qualified { 0 } else { names.len() }, name.to_owned());
+        names
+    }
+}
+
 /// Puts what the DNS says in the place of the list of a static start.
 pub fn resolve(
     config: &mut NodeConfig,
@@ -26,12 +75,8 @@ pub fn resolve(
     if config.discovery.is_none() {
         return Ok(());
     }
-    let listed = std::fs::read_to_string(RESOLVERS).unwrap_or_default();
-    let listed = listed.lines().filter_map(|line| {
-        let address = line.strip_prefix("nameserver")?.trim().parse().ok()?;
-        Some(SocketAddr::new(address, 53))
-    });
-    let found = members(config, network, &Vec::from_iter(listed));
+    let resolver = Resolver::parse(&std::fs::read_to_string(RESOLVERS).unwrap_or_default());
+    let found = members(config, network, &resolver);
     let Start::Static {
         initial_cluster,
         state,
@@ -63,7 +108,7 @@ pub fn resolve(
 fn members(
     config: &NodeConfig,
     network: &dyn Network,
-    resolvers: &[SocketAddr],
+    resolver: &Resolver,
 ) -> Result<Vec<InitialMember>, String> {
     let discovery = config.discovery.as_ref().ok_or("no domain is given")?;
     let (scheme, service) = match config.tls.peer {
@@ -76,10 +121,12 @@ fn members(
         discovery.name, discovery.domain
     );
     let mut answer = Err(format!("{RESOLVERS} names no server"));
-    for resolver in resolvers {
-        answer = answer.or_else(|_| {
-            targets(network, *resolver, &name).map_err(|error| format!("{resolver}: {error}"))
-        });
+    for name in resolver.candidates(&name) {
+        for server in &resolver.servers {
+            answer = answer.or_else(|_| {
+                targets(network, *server, &name).map_err(|error| format!("{server}: {error}"))
+            });
+        }
     }
     let targets = answer.map_err(|why| format!("{name} cannot be looked up: {why}"))?;
     let places = |authority: &str| network.resolve(authority).unwrap_or_default();
@@ -180,13 +227,17 @@ mod tests {
             let framed = [&(reply.len() as u16).to_be_bytes(), &reply[..]].concat();
             (&mut &*socket).write_all(&framed).unwrap();
         });
-        let (domain, name) = ("example.org".to_owned(), "main".to_owned());
+        let (domain, name) = ("example".to_owned(), "main".to_owned());
         let config = NodeConfig {
             discovery: Some(Discovery { domain, name }),
             advertise_peer_urls: vec![format!("http://127.0.0.1:{own_port}")],
             ..NodeConfig::managed("us", "unused")
         };
-        let found = members(&config, &RealNetwork, &resolvers);
+        let settings = Resolver {
+            servers: resolvers.into(),
+            ..Resolver::parse("search org\noptions ndots:5")
+        };
+        let found = members(&config, &RealNetwork, &settings);
         resolver.unwrap().join();
         found
     }
@@ -199,6 +250,17 @@ mod tests {
             pairs,
             ["localhost:1=http://localhost:1", "us=http://localhost:2"]
         );
+    }
+
+    #[test]
+    fn names_are_tried_in_the_order_of_the_system_resolver() {
+        let resolver = Resolver::parse("domain x\nsearch a. b # c\noptions rotate ndots:2\n");
+        assert_eq!(resolver.candidates("e.f"), ["e.f.a", "e.f.b", "e.f"]);
+        assert_eq!(
+            resolver.candidates("d.e.f"),
+            ["d.e.f", "d.e.f.a", "d.e.f.b"]
+        );
+        assert_eq!(resolver.candidates("e.f."), ["e.f"]);
     }
 
     #[test]

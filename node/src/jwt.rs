@@ -6,6 +6,8 @@
 use crate::config::JwtSettings;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use p521::ecdsa::signature::{Signer as _, Verifier as _};
+use quorate_api::tls::files::normalize;
 use quorate_kv::auth::Credentials;
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -28,6 +30,8 @@ pub enum Method {
         &'static sig::EcdsaSigningAlgorithm,
         &'static sig::EcdsaVerificationAlgorithm,
     ),
+    /// ring lacks this curve.
+    P521,
     Ed25519,
 }
 
@@ -51,11 +55,12 @@ impl Method {
                 &sig::ECDSA_P384_SHA384_FIXED_SIGNING,
                 &sig::ECDSA_P384_SHA384_FIXED,
             ),
+            "ES512" => Self::P521,
             "EdDSA" => Self::Ed25519,
             _ => {
                 return Err(format!(
-                    "sign-method={name} is not served; choose EdDSA, ES256, ES384, or HS, RS or PS \
-                     with 256, 384 or 512"
+                    "sign-method={name} is not served; choose EdDSA, or ES, HS, RS or PS with \
+                     256, 384 or 512"
                 ));
             }
         })
@@ -67,42 +72,50 @@ enum Signer {
     Hmac(hmac::Key),
     Rsa(sig::RsaKeyPair, &'static dyn sig::RsaEncoding),
     Ecdsa(sig::EcdsaKeyPair),
+    P521(p521::ecdsa::SigningKey),
     Ed25519(sig::Ed25519KeyPair),
 }
 
 impl Signer {
     fn parse(method: Method, file: &[u8]) -> Option<Self> {
         let random = &SystemRandom::new();
-        Some(match (method, PrivateKeyDer::from_pem_slice(file)) {
-            (Method::Hmac(hash), _) if !file.is_empty() => Self::Hmac(hmac::Key::new(hash, file)),
-            (Method::Rsa(padding, _), Ok(key)) => {
-                let pair = sig::RsaKeyPair::from_pkcs8(key.secret_der());
-                Self::Rsa(
-                    pair.or_else(|_| sig::RsaKeyPair::from_der(key.secret_der()))
-                        .ok()?,
-                    padding,
-                )
-            }
-            (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
-                // RFC 5915: the secret is the second field, and the public point ends the last.
-                let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
-                let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
-                let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
-                Self::Ecdsa(
-                    sig::EcdsaKeyPair::from_private_key_and_public_key(
-                        curve, secret, point, random,
+        Some(
+            match (method, PrivateKeyDer::from_pem_slice(&normalize(file))) {
+                (Method::Hmac(hash), _) if !file.is_empty() => {
+                    Self::Hmac(hmac::Key::new(hash, file))
+                }
+                (Method::Rsa(padding, _), Ok(key)) => {
+                    let pair = sig::RsaKeyPair::from_pkcs8(key.secret_der());
+                    Self::Rsa(
+                        pair.or_else(|_| sig::RsaKeyPair::from_der(key.secret_der()))
+                            .ok()?,
+                        padding,
                     )
-                    .ok()?,
-                )
-            }
-            (Method::Ecdsa(curve, _), Ok(key)) => {
-                Self::Ecdsa(sig::EcdsaKeyPair::from_pkcs8(curve, key.secret_der(), random).ok()?)
-            }
-            (Method::Ed25519, Ok(key)) => Self::Ed25519(
-                sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_der()).ok()?,
-            ),
-            _ => return None,
-        })
+                }
+                (Method::Ecdsa(curve, _), Ok(key @ PrivateKeyDer::Sec1(_))) => {
+                    // RFC 5915: the secret is the second field, and the public point ends the last.
+                    let (der, (_, fields)) = (key.secret_der(), parse_der(key.secret_der()).ok()?);
+                    let secret = fields.as_sequence().ok()?.get(1)?.as_slice().ok()?;
+                    let point = &der[der.len().checked_sub(1 + 2 * secret.len())?..];
+                    Self::Ecdsa(
+                        sig::EcdsaKeyPair::from_private_key_and_public_key(
+                            curve, secret, point, random,
+                        )
+                        .ok()?,
+                    )
+                }
+                (Method::Ecdsa(curve, _), Ok(key)) => Self::Ecdsa(
+                    sig::EcdsaKeyPair::from_pkcs8(curve, key.secret_der(), random).ok()?,
+                ),
+                (Method::P521, Ok(key)) => {
+                    Self::P521(p521::SecretKey::from_der(key.secret_der()).ok()?.into())
+                }
+                (Method::Ed25519, Ok(key)) => Self::Ed25519(
+                    sig::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_der()).ok()?,
+                ),
+                _ => return None,
+            },
+        )
     }
 
     fn public_key(&self) -> Option<Vec<u8>> {
@@ -110,6 +123,7 @@ impl Signer {
             Self::Hmac(_) => None,
             Self::Rsa(pair, _) => Some(pair.public_key().as_ref().to_vec()),
             Self::Ecdsa(pair) => Some(pair.public_key().as_ref().to_vec()),
+            Self::P521(key) => Some(key.verifying_key().to_sec1_point(false).as_bytes().to_vec()),
             Self::Ed25519(pair) => Some(pair.public_key().as_ref().to_vec()),
         }
     }
@@ -119,6 +133,9 @@ impl Signer {
         Some(match self {
             Self::Hmac(key) => BASE64.encode(hmac::sign(key, message)),
             Self::Ecdsa(pair) => BASE64.encode(pair.sign(random, message).ok()?),
+            Self::P521(key) => BASE64.encode(p521::ecdsa::Signature::to_bytes(
+                &key.try_sign(message).ok()?,
+            )),
             Self::Ed25519(pair) => BASE64.encode(pair.sign(message)),
             Self::Rsa(pair, padding) => {
                 let mut signature = vec![0; pair.public().modulus_len()];
@@ -136,7 +153,40 @@ pub struct Jwt {
     /// `None`: somebody else issues the tokens.
     signer: Option<Signer>,
     /// `None` for a shared secret.
-    verifier: Option<UnparsedPublicKey<Vec<u8>>>,
+    verifier: Option<Verifier>,
+}
+
+#[derive(Debug)]
+enum Verifier {
+    Ring(UnparsedPublicKey<Vec<u8>>),
+    P521(p521::ecdsa::VerifyingKey),
+}
+
+impl Verifier {
+    fn new(method: Method, key: Vec<u8>) -> Option<Self> {
+        let algorithm: &dyn VerificationAlgorithm = match method {
+            Method::Hmac(_) => return None,
+            Method::P521 => {
+                return p521::ecdsa::VerifyingKey::from_sec1_bytes(&key)
+                    .ok()
+                    .map(Self::P521);
+            }
+            Method::Rsa(_, algorithm) => algorithm,
+            Method::Ecdsa(_, algorithm) => algorithm,
+            Method::Ed25519 => &sig::ED25519,
+        };
+        Some(Self::Ring(UnparsedPublicKey::new(algorithm, key)))
+    }
+
+    fn verify(&self, message: &[u8], signature: &[u8]) -> Option<()> {
+        match self {
+            Self::Ring(key) => key.verify(message, signature).ok(),
+            Self::P521(key) => {
+                let signature = p521::ecdsa::Signature::from_slice(signature).ok()?;
+                key.verify(message, &signature).ok()
+            }
+        }
+    }
 }
 
 impl Jwt {
@@ -153,15 +203,7 @@ impl Jwt {
         if signer.is_some() && given.is_some() && own != given {
             return Err("pub-key does not belong to priv-key; leave it out".to_owned());
         }
-        let algorithm: Option<&dyn VerificationAlgorithm> = match method {
-            Method::Hmac(_) => None,
-            Method::Rsa(_, algorithm) => Some(algorithm),
-            Method::Ecdsa(_, algorithm) => Some(algorithm),
-            Method::Ed25519 => Some(&sig::ED25519),
-        };
-        let verifier = algorithm
-            .zip(own.or(given))
-            .map(|(algorithm, key)| UnparsedPublicKey::new(algorithm, key));
+        let verifier = own.or(given).and_then(|key| Verifier::new(method, key));
         if signer.is_none() && verifier.is_none() {
             return Err("a key is missing; give priv-key=FILE".to_owned());
         }
@@ -194,8 +236,7 @@ impl Jwt {
             _ => self
                 .verifier
                 .as_ref()?
-                .verify(message.as_bytes(), &signature)
-                .ok()?,
+                .verify(message.as_bytes(), &signature)?,
         }
         let parse = |part| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
         let (header, claims) = message.split_once('.')?;
@@ -233,7 +274,7 @@ fn read_key<T>(
 /// From a certificate, or by itself; only one of the size that the method takes.
 fn parse_public_key(method: &str, file: &[u8]) -> Option<Vec<u8>> {
     let bits = |info: &SubjectPublicKeyInfo<'_>| info.subject_public_key.data.to_vec();
-    let (_, pem) = parse_x509_pem(file).ok()?;
+    let (_, pem) = parse_x509_pem(&normalize(file)).ok()?;
     let key = match pem.label.as_str() {
         "CERTIFICATE" => bits(pem.parse_x509().ok()?.public_key()),
         "RSA PUBLIC KEY" => pem.contents,
@@ -243,6 +284,7 @@ fn parse_public_key(method: &str, file: &[u8]) -> Option<Vec<u8>> {
         "EdDSA" => key.len() == 32,
         "ES256" => key.len() == 65,
         "ES384" => key.len() == 97,
+        "ES512" => key.len() == 133,
         _ => key.len() > 256,
     };
     fits.then_some(key)

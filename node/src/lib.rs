@@ -8,6 +8,7 @@
 //! The layers below the server are separate crates. From the bottom up, they are `quorate-base`,
 //! `quorate-storage`, `quorate-kv` and `quorate-member`.
 
+mod data_dir;
 mod discovery;
 pub mod embed;
 mod error;
@@ -28,13 +29,13 @@ use jwt::Jwt;
 use quorate_base::env::real::{
     RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit,
 };
-use quorate_base::env::{Clock, Disk, Environment, Listener, Network};
+use quorate_base::env::{Clock, Environment, Listener};
 use quorate_kv::Caller;
 use quorate_member::auto_compaction::{self, AutoCompactor};
 use quorate_member::metrics::Metrics;
 use quorate_member::tls;
 use quorate_member::transport::{Dialer, PeerPort};
-use quorate_member::{Running, WAL_DIR, format1};
+use quorate_member::{Running, WAL_DIR};
 use quorate_storage::format;
 use quorate_storage::inspect::Report;
 use service::{Client, Service};
@@ -104,9 +105,9 @@ impl Node {
         }
         let auto_compaction = settings.auto_compaction();
         let (listeners, peer_addrs) = listen_peers(&mut config)?;
-        let disk = Arc::new(data_disk(&config)?);
+        let disk = Arc::new(data_dir::open(&config)?);
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
-        migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
+        data_dir::migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
         discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
         let peers = PeerPort {
             listeners,
@@ -119,6 +120,7 @@ impl Node {
         };
         let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
         disk.link_outlier().map_err(RunError::WalDir)?;
+        data_dir::restrict(&config.data_dir);
         let shutdown = CancellationToken::new();
         let service = Service::new(
             service_config,
@@ -250,18 +252,6 @@ pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>
     }
 }
 
-/// Brings the data directory to the current format.
-fn migrate(config: &NodeConfig, disk: &Arc<dyn Disk>, rng: &mut SystemRng) -> Result<(), RunError> {
-    // The migration renames the new log into place, which does not work across file systems.
-    if config.wal_dir.is_some() && format::detect(&**disk) == Some(1) {
-        return Err(RunError::WalDir(std::io::Error::other(
-            "the data directory has on-disk format 1. Start the member once without --wal-dir, with \
-             its log in the data directory, to migrate it",
-        )));
-    }
-    Ok(format1::migrate(disk, rng)?)
-}
-
 fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
     let mut client_port = config.tls.client.iter();
     if !config.certificates_are_users && client_port.any(|it| it.trusted_ca_file.is_some()) {
@@ -289,14 +279,11 @@ fn listen_peers(config: &mut NodeConfig) -> Result<Listening, RunError> {
     let mut bound = Vec::new();
     for &address in &config.listen_peer {
         let failed = |source| RunError::ListenPeer { address, source };
-        let listener = if config.reuses_ports {
-            RealNetwork::listen_shared(address)
-        } else {
-            RealNetwork.listen(address)
-        };
+        let listener = RealNetwork::bind(address, &config.listen_peer, config.reuses_ports);
         let listener = listener.map_err(failed)?;
-        bound.push(listener.local_addr().map_err(failed)?);
-        listeners.push(listener);
+        let port = listener.local_addr().map_err(failed)?.port();
+        bound.push(SocketAddr::new(address.ip(), port));
+        listeners.push(Box::new(listener) as _);
     }
     if config.advertise_peer_urls.is_empty() {
         let scheme = config.tls.peer.as_ref().map_or("http", |_| "https");
@@ -304,13 +291,4 @@ fn listen_peers(config: &mut NodeConfig) -> Result<Listening, RunError> {
         config.advertise_peer_urls = urls.collect();
     }
     Ok((listeners, bound))
-}
-
-fn data_disk(config: &NodeConfig) -> Result<RealDisk, RunError> {
-    let disk = RealDisk::new(&config.data_dir);
-    disk.close_if_empty();
-    match &config.wal_dir {
-        Some(dir) => disk.with_outlier(WAL_DIR, dir).map_err(RunError::WalDir),
-        None => Ok(disk),
-    }
 }

@@ -335,7 +335,7 @@ mod tests {
         let settings = bench.open().unwrap();
         let before = settings.in_force();
         let table = [
-            ("quota-backend-bytes=much", "is not a whole number"),
+            ("quota-backend-bytes=much", "is not a size"),
             ("log-level=loud", "is none of debug, info, warn, error"),
             ("client-plaintext=maybe", "is neither true nor false"),
             ("data-dir=/", "line 1: \"data-dir\" cannot change"),

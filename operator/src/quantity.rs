@@ -2,41 +2,12 @@
 //!
 //! Must not know: which field they are read for.
 
-/// Units of Kubernetes quantities that make sense for bytes.
-const UNITS: [(&str, u64); 11] = [
-    ("Ki", 1 << 10),
-    ("Mi", 1 << 20),
-    ("Gi", 1 << 30),
-    ("Ti", 1 << 40),
-    ("Pi", 1 << 50),
-    ("k", 1_000),
-    ("M", 1_000_000),
-    ("G", 1_000_000_000),
-    ("T", 1_000_000_000_000),
-    ("P", 1_000_000_000_000_000),
-    ("", 1),
-];
+use quorate_api::units;
 
-/// Bytes of a quantity such as `8Gi`, `1.5Ti` or `500M`; `None` when it is none.
+/// Parses a size such as `8Gi`, `1.5Ti` or `500M`, in a spelling that Kubernetes accepts too.
 pub fn bytes(text: &str) -> Option<u64> {
-    let (number, unit) = UNITS.iter().find_map(|(suffix, unit)| {
-        let number = text.strip_suffix(suffix)?;
-        number
-            .ends_with(|last: char| last.is_ascii_digit() || last == '.')
-            .then_some((number, *unit))
-    })?;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole)
-        || !digits(fraction)
-        || whole.len() + fraction.len() == 0
-        || fraction.len() > 9
-    {
-        return None;
-    }
-    let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
-    let mantissa: u128 = format!("{whole}{fraction}").parse().ok()?;
-    u64::try_from(mantissa.checked_mul(u128::from(unit))?.div_ceil(scale)).ok()
+    let is_quantity = !text.contains(char::is_whitespace) && !text.ends_with(['B', 'K']);
+    units::bytes(text).filter(|_| is_quantity)
 }
 
 /// A quantity in billionths.
@@ -75,20 +46,7 @@ pub fn show_bytes(bytes: u64) -> String {
 
 /// Milliseconds of a duration such as `15m`, `1h30m` or `90s`; `None` when it is none.
 pub fn duration_ms(text: &str) -> Option<i64> {
-    let mut rest = text;
-    let mut total: i64 = 0;
-    for (unit, ms) in [("h", 3_600_000), ("m", 60_000), ("s", 1_000)] {
-        if let Some((number, tail)) = rest.split_once(unit) {
-            let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
-            // The unit belongs to a later part: `m` in `5s` does not occur, `s` after `x` does.
-            if !is_number {
-                return None;
-            }
-            total = total.checked_add(number.parse::<i64>().ok()?.checked_mul(ms)?)?;
-            rest = tail;
-        }
-    }
-    (rest.is_empty() && !text.is_empty()).then_some(total)
+    units::duration_ms(text)?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -122,14 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_parsed_from_the_largest_unit_down() {
+    fn durations_are_parsed_as_everywhere_else() {
         for (text, expected) in [
             ("15m", Some(900_000)),
             ("1h30m", Some(5_400_000)),
             ("90s", Some(90_000)),
             ("", None),
             ("5", None),
-            ("5s1h", None),
+            ("1.5d", Some(129_600_000)),
             ("m", None),
             ("-5m", None),
             ("9999999999999999h", None),

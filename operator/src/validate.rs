@@ -550,7 +550,7 @@ fn repair(spec: &KvClusterSpec, found: &mut Findings) -> Repair {
         if duration_ms(text).is_none_or(|ms| ms == 0) {
             found.refuse(
                 path,
-                format!("`{text}` is no duration; write it as in `15m` or `1h30m`"),
+                format!("`{text}` is not a duration; write it as in `15m` or `1h30m`"),
             );
         }
     }

@@ -83,7 +83,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
             targets: Vec::new(),
             seconds: 600,
         }),
-        Part::GoClient => compat::run("go-client"),
+        Part::GoClient => compat::run("go-client").and_then(|()| compat::run("startup-flags")),
         Part::Differential => compat::differential::run(&compat::differential::Options {
             requests: 200_000,
             seed: 2,

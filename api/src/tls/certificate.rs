@@ -34,10 +34,10 @@ pub struct Certificate {
 impl Certificate {
     pub fn parse(der: &[u8]) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(der)
-            .map_err(|error| format!("not a certificate: {error}"))?;
+            .map_err(|_| "not a certificate: its DER encoding is malformed")?;
         let names = parsed
             .subject_alternative_name()
-            .map_err(|error| format!("its alternative names are malformed: {error}"))?;
+            .map_err(|_| "its subject alternative names are malformed")?;
         let mut dns_names = Vec::new();
         let mut ip_addresses = Vec::new();
         for name in names.iter().flat_map(|names| &names.value.general_names) {
@@ -56,7 +56,7 @@ impl Certificate {
             .map(str::to_owned);
         let usage = parsed
             .extended_key_usage()
-            .map_err(|error| format!("its purposes are malformed: {error}"))?;
+            .map_err(|_| "its extended key usage is malformed")?;
         Ok(Self {
             serial: hex(parsed.raw_serial()),
             subject: parsed.subject().to_string(),

@@ -6,9 +6,9 @@
 use super::certificate::Certificate;
 use super::files::{self, FileError};
 use super::reason::explain_io;
+use super::trust::Trust;
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use std::future::Future;
@@ -71,13 +71,13 @@ impl ClientTls {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has suites for both versions");
-        let builder = if material.skip_verify {
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(any_certificate())
-        } else {
-            builder.with_root_certificates(trusted(material)?)
+        let verifier = match material.skip_verify {
+            true => any_certificate(),
+            false => Arc::new(trusted(material)?),
         };
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         let mut config = match &material.identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
@@ -144,9 +144,9 @@ impl Service<http::Uri> for ClientTls {
     }
 }
 
-fn trusted(material: &Material) -> Result<RootCertStore, FileError> {
+fn trusted(material: &Material) -> Result<Trust, FileError> {
     if let Some(ca) = &material.trusted_ca {
-        return files::roots(&ca.name, &files::certificates(&ca.name, &ca.bytes)?);
+        return Trust::new(&ca.name, files::certificates(&ca.name, &ca.bytes)?);
     }
     let mut roots = RootCertStore::empty();
     for path in SYSTEM_BUNDLES.map(Path::new) {
@@ -157,17 +157,17 @@ fn trusted(material: &Material) -> Result<RootCertStore, FileError> {
             break;
         }
     }
-    Ok(roots)
+    Ok(Trust::of_roots(Arc::new(roots)))
 }
 
 /// Believes any certificate, as the user has asked for; that the other side holds its key is still
 /// checked.
 pub fn any_certificate() -> Arc<dyn ServerCertVerifier> {
-    Arc::new(AnyCertificate(super::provider()))
+    Arc::new(AnyCertificate)
 }
 
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct AnyCertificate;
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
@@ -182,27 +182,5 @@ impl ServerCertVerifier for AnyCertificate {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    crate::verify_handshake_signatures!();
 }

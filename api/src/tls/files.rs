@@ -6,11 +6,12 @@
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use std::io::Read as _;
 use std::path::Path;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// Longest file that is read, bytes: the bundle of a whole operating system is a quarter of it.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -44,11 +45,12 @@ pub enum FileError {
          decrypted, readable by this user only"
     )]
     Encrypted { path: String },
-    #[error("{path}: a certificate in it cannot be used ({why}); issue it again")]
+    #[error("{path}: a certificate in it cannot be used: {why}")]
     BadCertificate { path: String, why: String },
     #[error(
-        "{path}: the private key cannot be used ({why}); supported are RSA, ECDSA P-256 and P-384, \
-         and Ed25519"
+        "{path}: the private key cannot be used ({why}); supported are RSA of 2048 to 4096 bits, \
+         ECDSA on P-256, P-384 and P-521, and Ed25519. Create one with `openssl req -newkey \
+         rsa:2048`"
     )]
     BadKey { path: String, why: String },
     #[error(
@@ -77,6 +79,27 @@ pub fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
+/// Returns PEM text without the encoding, line ends and indentation that it was saved with.
+pub fn normalize(pem: &[u8]) -> Vec<u8> {
+    // Comments between the blocks may be in any encoding.
+    let text = crate::text::decode(pem).unwrap_or_else(|_| String::from_utf8_lossy(pem).into());
+    // Files that were joined without a line end have two markers on one line.
+    let text = text
+        .replace('\u{feff}', "")
+        .replace("----------", "-----\n-----");
+    let lines = text.lines().flat_map(|line| [line.trim(), "\n"]);
+    lines.collect::<String>().into_bytes()
+}
+
+fn damage(error: &pem::Error) -> String {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => "a block has no END line; the file may be cut off",
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is damaged, or lacks its line end",
+        _ => "a block is not valid base64",
+    }
+    .to_owned()
+}
+
 /// All certificates in `pem`, in order; `name` is the file's, for errors.
 pub fn certificates(name: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let not_pem = |why: String| FileError::NotPem {
@@ -85,10 +108,10 @@ pub fn certificates(name: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static
         block: "CERTIFICATE",
         why,
     };
-    let found = CertificateDer::pem_slice_iter(pem)
+    let found = CertificateDer::pem_slice_iter(&normalize(pem))
         .take(CERTIFICATES_MAX + 1)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| not_pem(error.to_string()))?;
+        .map_err(|error| not_pem(damage(&error)))?;
     if found.len() > CERTIFICATES_MAX {
         return Err(FileError::TooLarge {
             path: name.to_owned(),
@@ -102,14 +125,15 @@ pub fn certificates(name: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static
 
 /// The first private key in `pem`: PKCS#8, SEC1 or PKCS#1.
 pub fn private_key(name: &str, pem: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|error| {
+    let normal = normalize(pem);
+    PrivateKeyDer::from_pem_slice(&normal).map_err(|error| {
         let path = name.to_owned();
-        if find(pem, b"ENCRYPTED") {
+        if find(&normal, b"ENCRYPTED") {
             return FileError::Encrypted { path };
         }
         let why = match error {
-            rustls::pki_types::pem::Error::NoItemsFound => describe(pem),
-            other => other.to_string(),
+            pem::Error::NoItemsFound => describe(pem),
+            other => damage(&other),
         };
         FileError::NotPem {
             path,
@@ -134,9 +158,9 @@ pub fn revocation_lists(
         block: "X509 CRL",
         why,
     };
-    let found = CertificateRevocationListDer::pem_slice_iter(bytes)
+    let found = CertificateRevocationListDer::pem_slice_iter(&normalize(bytes))
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| not_pem(error.to_string()))?;
+        .map_err(|error| not_pem(damage(&error)))?;
     if found.is_empty() {
         return Err(not_pem(describe(bytes)));
     }
@@ -162,33 +186,40 @@ pub fn roots(
     Ok(roots)
 }
 
-/// A certificate chain with its key, checked to belong together.
+/// Pairs a key with its certificate chain. The key's own certificate is moved to the front.
 pub fn pair(
     provider: &CryptoProvider,
-    (certificate, chain): (&str, Vec<CertificateDer<'static>>),
+    (certificate, mut chain): (&str, Vec<CertificateDer<'static>>),
     (key, private): (&str, PrivateKeyDer<'static>),
 ) -> Result<CertifiedKey, FileError> {
     let signing = provider
         .key_provider
         .load_private_key(private)
-        .map_err(|error| FileError::BadKey {
+        .map_err(|_| FileError::BadKey {
             path: key.to_owned(),
-            why: error.to_string(),
+            why: "it is damaged, or its type or size is not supported".to_owned(),
         })?;
-    let pair = CertifiedKey::new(chain, signing);
-    match pair.keys_match() {
-        Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
-            Ok(pair)
+    let (public, mut own) = (signing.public_key().map(|it| it.to_vec()), None);
+    for (index, der) in chain.iter().enumerate() {
+        let (_, parsed) =
+            X509Certificate::from_der(der).map_err(|_| FileError::BadCertificate {
+                path: certificate.to_owned(),
+                why: "it is malformed; issue it again".to_owned(),
+            })?;
+        if public
+            .as_ref()
+            .is_none_or(|it| it == parsed.public_key().raw)
+        {
+            own = Some(index);
+            break;
         }
-        Err(rustls::Error::InconsistentKeys(_)) => Err(FileError::NoPair {
-            certificate: certificate.to_owned(),
-            key: key.to_owned(),
-        }),
-        Err(error) => Err(FileError::BadCertificate {
-            path: certificate.to_owned(),
-            why: super::reason::explain(&error).text,
-        }),
     }
+    let own = own.ok_or_else(|| FileError::NoPair {
+        certificate: certificate.to_owned(),
+        key: key.to_owned(),
+    })?;
+    chain[..=own].reverse();
+    Ok(CertifiedKey::new(chain, signing))
 }
 
 /// What a file without the wanted block holds, in a few words.
@@ -199,7 +230,8 @@ fn describe(bytes: &[u8]) -> String {
     if bytes.first() == Some(&DER_SEQUENCE) {
         return "it is in DER form; convert it to PEM".to_owned();
     }
-    let text = String::from_utf8_lossy(bytes);
+    let normal = normalize(bytes);
+    let text = String::from_utf8_lossy(&normal);
     let blocks: Vec<&str> = text
         .lines()
         .filter_map(|line| line.trim().strip_prefix("-----BEGIN "))

@@ -4,8 +4,9 @@
 
 use super::certificate::utc;
 use rustls::pki_types::UnixTime;
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, OtherError};
 use std::io;
+use std::sync::Arc;
 
 /// The kinds of failure. A closed list: it becomes the label of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +88,59 @@ impl HandshakeFailure {
 #[error("{0}")]
 pub struct NotAllowed(pub String);
 
+/// A certificate is rejected for a reason that rustls has no error for. The text has the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unusable(pub String);
+
+impl From<Unusable> for Error {
+    fn from(why: Unusable) -> Self {
+        CertificateError::Other(OtherError(Arc::new(why))).into()
+    }
+}
+
+const UNSUPPORTED_ALGORITHM: &str = "its certificate has a signature algorithm that is not \
+    supported, such as SHA-1; issue it with `-sha256`";
+
+/// Converts an error of the chain verifier. rustls chooses its alert by the result.
+pub(super) fn webpki_error(error: webpki::Error) -> Error {
+    use CertificateError as C;
+    use webpki::Error as W;
+    let why = match error {
+        W::CertExpired { time, not_after } => return C::ExpiredContext { time, not_after }.into(),
+        W::CertNotValidYet { time, not_before } => {
+            return C::NotValidYetContext { time, not_before }.into();
+        }
+        W::InvalidCertValidity => return C::Expired.into(),
+        W::UnknownIssuer => return C::UnknownIssuer.into(),
+        W::CertRevoked => return C::Revoked.into(),
+        W::InvalidSignatureForPublicKey => return C::BadSignature.into(),
+        W::RequiredEkuNotFoundContext(_) | W::EmptyEkuExtension => return C::InvalidPurpose.into(),
+        W::UnsupportedSignatureAlgorithmContext(_) => UNSUPPORTED_ALGORITHM,
+        W::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            "its certificate's signature does not fit the trusted CA's key. Another CA with the \
+             same name issued it, or a P-256 or P-384 CA signed with SHA-512 instead of `-sha256`"
+        }
+        W::EndEntityUsedAsCa | W::PathLenConstraintViolated => {
+            "an issuer in its chain may not sign it; issue that CA with `basicConstraints=CA:TRUE` \
+             and a sufficient `pathlen`"
+        }
+        W::NameConstraintViolation => {
+            "its certificate has a name that the name constraints of its CA forbid; remove that \
+             name from `subjectAltName`"
+        }
+        W::UnsupportedCriticalExtension => {
+            "its certificate has an unknown extension that is marked `critical`; issue it without \
+             that mark"
+        }
+        W::InvalidCrlSignatureForPublicKey | W::IssuerNotCrlSigner => {
+            "the revocation list was not signed by its CA; create it with `openssl ca -gencrl`"
+        }
+        _ => "its certificate chain is malformed or too long; issue it with `openssl x509 -req`",
+    };
+    Unusable(why.to_owned()).into()
+}
+
 pub fn explain(error: &Error) -> HandshakeFailure {
     let failure = |reason, text: &str| HandshakeFailure::new(reason, text);
     match error {
@@ -101,20 +155,18 @@ pub fn explain(error: &Error) -> HandshakeFailure {
         ),
         Error::InvalidMessage(_) => failure(
             Reason::Plaintext,
-            "what arrived is not TLS; use https:// and TLS on the other side",
+            "what arrived is not TLS; use http:// for a plaintext port, and https:// for a TLS port",
         ),
-        Error::PeerIncompatible(why) => failure(
+        Error::PeerIncompatible(_) => failure(
             Reason::Incompatible,
-            &format!("the two sides have no TLS version or cipher in common ({why:?})"),
+            "the two sides have no TLS version, cipher suite or signature algorithm in common",
         ),
         Error::NoApplicationProtocol => failure(
             Reason::Incompatible,
             "the two sides have no application protocol in common",
         ),
-        other => failure(
-            Reason::Protocol,
-            &format!("the TLS protocol was broken: {other}"),
-        ),
+        Error::General(why) => failure(Reason::Protocol, why),
+        _ => failure(Reason::Protocol, "the other side violated the TLS protocol"),
     }
 }
 
@@ -161,7 +213,7 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
             Reason::WrongName,
             format!(
                 "its certificate is not issued for {}, but for [{}]; issue it with the name it \
-                 is reached by",
+                 is reached by in `subjectAltName`",
                 expected.to_str(),
                 presented.join(", ")
             ),
@@ -170,24 +222,29 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
             Reason::Revoked,
             "its certificate has been revoked; issue a new one".to_owned(),
         ),
-        E::Other(other) => match other.0.downcast_ref::<NotAllowed>() {
-            Some(not_allowed) => (Reason::NotAllowed, not_allowed.0.clone()),
-            None => (
-                Reason::BadCertificate,
-                format!("its certificate cannot be used ({})", other.0),
-            ),
-        },
-        E::InvalidPurpose | E::InvalidPurposeContext { .. } => (
-            Reason::BadCertificate,
-            "its certificate is made for another purpose; issue it for both server and client use"
-                .to_owned(),
-        ),
-        other => (
-            Reason::BadCertificate,
-            format!("its certificate cannot be used ({other})"),
-        ),
+        E::Other(other) if other.0.is::<NotAllowed>() => (Reason::NotAllowed, other.0.to_string()),
+        other => (Reason::BadCertificate, explain_unusable(other)),
     };
     HandshakeFailure::new(reason, text)
+}
+
+fn explain_unusable(error: &CertificateError) -> String {
+    use CertificateError as E;
+    match error {
+        E::Other(other) if other.0.is::<Unusable>() => return other.0.to_string(),
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
+            "its certificate was issued for another purpose; issue it with \
+             `extendedKeyUsage=serverAuth,clientAuth`"
+        }
+        E::BadSignature => {
+            "its certificate cannot be used, because a signature does not verify. Another CA with \
+             the same name issued it, or an RSA key has fewer than 2048 bits (`-newkey rsa:2048`)"
+        }
+        E::UnsupportedSignatureAlgorithmContext { .. }
+        | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => UNSUPPORTED_ALGORITHM,
+        _ => "its certificate is malformed; issue it again with `openssl x509 -req`",
+    }
+    .to_owned()
 }
 
 /// A limit of validity beside the time here, so that people see which of the two is wrong.
@@ -212,11 +269,18 @@ fn alert_text(alert: AlertDescription) -> String {
         AlertDescription::CertificateRevoked => "our certificate has been revoked".to_owned(),
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
+        | AlertDescription::DecryptError
         | AlertDescription::UnsupportedCertificate => {
             "it does not accept our certificate; its own log says why".to_owned()
         }
         AlertDescription::AccessDenied => "our certificate is not among those it allows".to_owned(),
-        other => format!("alert {other:?}"),
+        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
+            "it supports none of our TLS versions or cipher suites".to_owned()
+        }
+        other => format!(
+            "it sent TLS alert {}; its own log has the reason",
+            u8::from(other)
+        ),
     }
 }
 
@@ -256,6 +320,7 @@ pub fn verdict_within(text: &str) -> Option<HandshakeFailure> {
         Alert::CertificateUnknown,
         Alert::UnsupportedCertificate,
         Alert::AccessDenied,
+        Alert::DecryptError,
     ]
     .into_iter()
     .map(Error::AlertReceived)
@@ -281,7 +346,6 @@ pub fn tls_error(error: &io::Error) -> Option<&Error> {
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
-    use std::sync::Arc;
 
     #[test]
     fn every_reason_has_a_label_of_its_own() {

@@ -3,13 +3,11 @@
 //! For whoever hands certificates on and wants to know before those who use them. The same library
 //! decides as in a handshake. Must not know: where certificates come from.
 
-use super::provider;
+use super::Trust;
 use super::reason::{HandshakeFailure, explain};
 use rustls::RootCertStore;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +19,7 @@ pub fn accepts_callee(
     now_s: i64,
 ) -> Result<(), HandshakeFailure> {
     let (leaf, rest) = split(chain)?;
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), provider())
-        .build()
-        .map_err(|error| unusable(&error))?;
+    let verifier = Trust::of_roots(Arc::clone(roots));
     let name = ServerName::try_from(host.to_owned()).map_err(|error| unusable(&error))?;
     verifier
         .verify_server_cert(leaf, rest, &name, &[], moment(now_s))
@@ -38,11 +34,9 @@ pub fn accepts_caller(
     now_s: i64,
 ) -> Result<(), HandshakeFailure> {
     let (leaf, rest) = split(chain)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider())
-        .build()
-        .map_err(|error| unusable(&error))?;
+    let verifier = Trust::of_roots(Arc::clone(roots));
     verifier
-        .verify_client_cert(leaf, rest, moment(now_s))
+        .verify_client(leaf, rest, moment(now_s))
         .map_err(|error| explain(&error))?;
     Ok(())
 }

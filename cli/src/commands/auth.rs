@@ -3,15 +3,14 @@
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::client as api;
 use quorate_api::{authpb, etcdserverpb as pb};
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
-use std::io::IsTerminal;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{Interval, KeyRange, read_stdin};
+use crate::input::{Interval, KeyRange};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
+use crate::password;
 
 /// Makes one call of the Auth service, as a `read` or as a `write`.
 macro_rules! call {
@@ -157,7 +156,7 @@ pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
             let password = if no_password {
                 String::new()
             } else {
-                read_password()?
+                password::read()?
             };
             let options = Some(authpb::UserAddOptions { no_password });
             call!(
@@ -172,7 +171,7 @@ pub async fn user(args: UserArgs, common: &Common) -> Result<(), Failure> {
             );
         }
         UserVerb::Passwd { name } => {
-            let password = read_password()?;
+            let password = password::read()?;
             call!(
                 client.write(name),
                 user_change_password,
@@ -282,46 +281,4 @@ fn show(permission: &authpb::Permission) -> (Vec<String>, Value) {
     let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
     let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
     (vec![access, Interval { key, range_end }.shown()], json)
-}
-
-fn ask_unseen(prompt: &str) -> std::io::Result<String> {
-    let stdin = std::io::stdin();
-    let usual = tcgetattr(&stdin)?;
-    let mut unseen = usual.clone();
-    unseen.local_modes = (usual.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
-    tcsetattr(&stdin, OptionalActions::Now, &unseen)?;
-    eprint!("{prompt}");
-    let mut line = String::new();
-    let read = stdin.read_line(&mut line);
-    tcsetattr(&stdin, OptionalActions::Now, &usual)?;
-    read.map(|_| line)
-}
-
-/// The first line of standard input; a terminal does not show it, and asks twice.
-fn read_password() -> Result<String, Failure> {
-    let input = if std::io::stdin().is_terminal() {
-        let unread = |why| Failure::usage(format!("the password cannot be read: {why}"));
-        let typed = ask_unseen("Password: ").map_err(unread)?;
-        if typed.trim_end_matches('\n').is_empty() {
-            return Err(Failure::usage(
-                "no password was typed. Nothing was changed.",
-            ));
-        }
-        if typed != ask_unseen("Again: ").map_err(unread)? {
-            return Err(Failure::usage("the passwords differ. Nothing was changed."));
-        }
-        typed.into_bytes()
-    } else {
-        read_stdin()?
-    };
-    let line = std::str::from_utf8(&input)
-        .ok()
-        .and_then(|text| text.lines().next());
-    line.filter(|line| !line.is_empty())
-        .map(str::to_owned)
-        .ok_or_else(|| {
-            Failure::usage(
-                "no password was given. Pipe it in as one line of text, or add `< FILE`.",
-            )
-        })
 }

@@ -71,10 +71,9 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
             "author": change.author, "line": text,
         }));
         let revision = format!("{}{}", if is_boundary { "^" } else { "" }, change.revision);
-        let minute = format!("{time:.16}Z");
         rows.push(vec![
             revision,
-            minute,
+            time,
             change.author.clone(),
             line(text).replace('\t', "    "),
         ]);

@@ -3,7 +3,6 @@
 use clap::{Args, ValueEnum};
 use quorate_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
-use quorate_api::moment::Moment;
 use quorate_api::mvccpb::KeyValue;
 use serde_json::{Value, json};
 
@@ -39,9 +38,9 @@ pub struct GetArgs {
     /// Read the state at this revision; 0 means the newest.
     #[arg(long, visible_alias = "revision", value_name = "REVISION", default_value = "0", value_parser = parse_count)]
     rev: i64,
-    /// Read the state at this moment: how long ago (90s, 10m, 2h, 7d), or a time as in RFC 3339.
-    #[arg(long, value_name = "MOMENT", conflicts_with_all = ["rev", "serializable"])]
-    at: Option<Moment>,
+    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
+    #[arg(long, value_name = "WHEN", conflicts_with_all = ["rev", "serializable"])]
+    at: Option<When>,
     /// Leave out the values.
     #[arg(long)]
     keys_only: bool,
@@ -119,8 +118,8 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
     let interval = args.range.interval()?;
     let mut request = args.request(&interval);
     let client = Client::new(common)?;
-    if let Some(moment) = args.at {
-        request.revision = When::Moment(moment).revision(&client).await?;
+    if let Some(when) = args.at {
+        request.revision = when.revision(&client).await?;
     }
     let answer = client.range(&interval.shown(), request).await?;
 

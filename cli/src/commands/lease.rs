@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::watch::RETRY_PAUSE;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::{parse_count, parse_lease};
+use crate::input::{parse_lease, parse_ttl};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
 
@@ -31,8 +31,8 @@ pub struct LeaseArgs {
 enum Verb {
     /// Grant a lease, and print its ID.
     Grant {
-        /// How long it lasts without a keep-alive.
-        #[arg(value_name = "SECONDS", value_parser = parse_count)]
+        /// How long it lasts without a keep-alive: seconds, or a duration such as 5m.
+        #[arg(value_name = "SECONDS", value_parser = parse_ttl)]
         ttl: i64,
     },
     /// Renew a lease again and again; fails when it has ended.

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::input::{Interval, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table};
+use crate::past::When;
 
 use super::get;
 
@@ -44,6 +45,9 @@ pub struct ListArgs {
     /// Read the state at this revision; 0 means the newest.
     #[arg(long, visible_alias = "revision", value_name = "REVISION", default_value = "0", value_parser = parse_count)]
     rev: i64,
+    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
+    #[arg(long, value_name = "WHEN", conflicts_with_all = ["rev", "serializable"])]
+    at: Option<When>,
     /// Let the asked member answer from its own state, which may lag behind.
     #[arg(long)]
     serializable: bool,
@@ -57,7 +61,8 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     let what = format!("prefix {}", crate::output::shown(args.prefix.as_bytes()));
     let mut collected: Option<RangeResponse> = None;
     let mut from = interval.key.clone();
-    let mut revision = args.rev;
+    let when = args.at.unwrap_or(When::Revision(args.rev));
+    let mut revision = when.revision(&Client::new(common)?).await?;
     let mut left = if args.limit == 0 {
         i64::MAX
     } else {

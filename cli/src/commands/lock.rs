@@ -5,8 +5,9 @@ use clap::Args;
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::RangeRequest;
 use quorate_api::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest};
-use serde_json::json;
-use std::ffi::OsString;
+use serde_json::Map;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
@@ -15,9 +16,9 @@ use super::lease::{Held, revoke};
 use super::watch::{RETRY_PAUSE, needing_leader};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::input::parse_count;
-use crate::options::Common;
-use crate::output::{Printer, escaped, key_value};
+use crate::input::parse_ttl;
+use crate::options::{Common, Format};
+use crate::output::{Printer, escaped, key_value, put_bytes};
 
 /// How often a holder looks whether its key is still there.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ struct Queue {
     /// Its keys lie under NAME/.
     name: String,
     /// After so long the next one has its turn if this program vanishes.
-    #[arg(long, value_name = "SECONDS", value_parser = parse_count, default_value_t = 10)]
+    #[arg(long, value_name = "SECONDS", value_parser = parse_ttl, default_value_t = 10)]
     ttl: i64,
 }
 
@@ -157,15 +158,18 @@ async fn hold(
 
 /// Without a command it never ends.
 async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Result<(), Failure> {
-    let key = escaped(&claim.key);
     let Some((program, args)) = command.split_first() else {
-        let json = json!({"key": key, "revision": claim.rev});
-        printer.records(&[], vec![vec![key]], &json)?;
+        let mut json = Map::from_iter([("revision".to_owned(), claim.rev.into())]);
+        put_bytes(&mut json, "key", &claim.key);
+        match printer.format() {
+            Format::Json => printer.json(&json.into())?,
+            Format::Simple | Format::Table => printer.bytes_line(&claim.key)?,
+        }
         return std::future::pending().await;
     };
     let (mut child, program) = (tokio::process::Command::new(program), program.display());
     child
-        .env("QUORATE_LOCK_KEY", key)
+        .env("QUORATE_LOCK_KEY", OsStr::from_bytes(&claim.key))
         .env("QUORATE_LOCK_REVISION", claim.rev.to_string());
     match child.args(args).kill_on_drop(true).status().await {
         Ok(status) if status.success() => Ok(()),

@@ -16,6 +16,7 @@ pub mod export;
 pub mod feature_level;
 pub mod get;
 pub mod history;
+pub mod import;
 pub mod lease;
 pub mod list;
 pub mod lock;

@@ -57,8 +57,8 @@ pub async fn run(args: OperatorArgs, common: &Common) -> Result<(), Failure> {
         }
         OperatorCommand::Check { manifest: path } => {
             let shown = path.display().to_string();
-            let text = String::from_utf8(input::read_file(&path)?)
-                .map_err(|_| Failure::usage(format!("{shown}: is not UTF-8 text")))?;
+            let text = quorate_api::text::decode(&input::read_file(&path)?)
+                .map_err(|why| Failure::usage(format!("{shown}: {why}.")))?;
             let desired = quorate_operator::validated(&shown, &text, super::member_settings)
                 .map_err(Failure::usage)?;
             if printer.format() == Format::Json {

@@ -3,11 +3,13 @@
 //! Each line is a process of its own, so Ctrl-C ends a verb and not the shell.
 
 use std::ffi::OsString;
-use std::io::IsTerminal as _;
+use std::io::{BufRead as _, IsTerminal as _, Read as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum as _};
+use quorate_api::text::TextReader;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::{CompletionType, Config, Editor, Helper, highlight, hint, history, validate};
@@ -15,16 +17,22 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::Failure;
 use crate::options::Common;
+use crate::words;
+
+/// Linux does not pass a longer argument to a program.
+const LINE_BYTES_MAX: usize = 128 << 10;
 
 /// Options of `shell`.
 #[derive(Args, Debug)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   quorate shell --context prod
   printf 'put a 1\\nget a\\n' | quorate shell     stops at the first failure
 
 Type verbs without `quorate`. Tab completes verbs, options and keys; `help` lists the verbs; Ctrl-D \
-leaves. What you type is written to no file.")]
+leaves. What you type is written to no file.
+
+{}", words::SUMMARY))]
 pub struct ShellArgs {}
 
 /// This program, for the same cluster and the same user.
@@ -59,9 +67,10 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
     let broken = |why: &dyn std::fmt::Display| {
         Failure::refused(format!("the terminal cannot be used: {why}"))
     };
-    let is_interactive = std::io::stdin().is_terminal();
-    let interrupts = is_interactive.then(|| signal(SignalKind::interrupt()));
-    let _ignored = interrupts.transpose().map_err(|why| broken(&why))?;
+    if !std::io::stdin().is_terminal() {
+        return run_script(common);
+    }
+    let _ignored = signal(SignalKind::interrupt()).map_err(|why| broken(&why))?;
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .auto_add_history(true);
@@ -71,37 +80,67 @@ pub async fn run(common: &Common) -> Result<(), Failure> {
     editor.set_helper(Some(Completion(common.clone())));
     let prompt = format!("{}> ", common.context.as_deref().unwrap_or("quorate"));
     loop {
-        let line = match editor.readline(if is_interactive { prompt.as_str() } else { "" }) {
+        let line = match editor.readline(&prompt) {
             Ok(line) => line,
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(()),
             Err(why) => return Err(broken(&why)),
         };
-        match execute(common, &line, is_interactive) {
+        match execute(common, &line, true) {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             // The verb has said what is wrong.
-            Err(Failure::Child(..)) if is_interactive => {}
-            Err(why) if is_interactive => eprintln!("{why}"),
-            Err(why) => return Err(why),
+            Err(Failure::Child(..)) => {}
+            Err(why) => eprintln!("{why}"),
+        }
+    }
+}
+
+/// Runs the lines of standard input, up to the first that fails.
+fn run_script(common: &Common) -> Result<(), Failure> {
+    let mut script = TextReader::new(std::io::stdin().lock());
+    loop {
+        let mut line = String::new();
+        let read = (&mut script)
+            .take(LINE_BYTES_MAX as u64)
+            .read_line(&mut line);
+        if line.len() == LINE_BYTES_MAX {
+            return Err(Failure::usage(format!(
+                "a line is longer than {LINE_BYTES_MAX} bytes. Use --value-file for large values."
+            )));
+        }
+        let len = read.map_err(|why| Failure::usage(format!("standard input {why}.")))?;
+        if len == 0 {
+            return Ok(());
+        }
+        // A script without any LF ends its lines with CR.
+        let line_end = if line.ends_with('\n') { '\n' } else { '\r' };
+        for line in line.split(line_end) {
+            if !execute(common, line, false)? {
+                return Ok(());
+            }
         }
     }
 }
 
 /// Returns whether to go on.
 fn execute(common: &Common, line: &str, is_interactive: bool) -> Result<bool, Failure> {
-    let words = shlex::split(line).ok_or_else(|| Failure::usage("a quote is not closed."))?;
-    let words = words
-        .strip_prefix(&["quorate".to_owned()])
-        .unwrap_or(&words);
+    let words = words::split(line).map_err(|why| Failure::usage(format!("{why}.")))?;
+    let words = Vec::from_iter(words.into_iter().map(|word| OsString::from_vec(word.bytes)));
+    let words = words.strip_prefix(&["quorate".into()]).unwrap_or(&words);
     let mut command = again(common)?;
-    match words.first().map(String::as_str) {
+    match words.first().map(|word| word.to_str()) {
         None => return Ok(true),
-        Some("exit" | "quit") => return Ok(false),
-        Some("help") => command.args(words),
+        Some(Some("exit" | "quit")) => return Ok(false),
+        Some(Some("help")) => command.args(words),
         Some(_) => command.args(flags(common)).args(words),
     };
     if !is_interactive {
+        if words[0] == "put" && words.iter().skip(2).any(|word| word == "-") {
+            return Err(Failure::usage(
+                "`put KEY -` cannot read standard input, which holds the script. Use --value-file.",
+            ));
+        }
         command.stdin(Stdio::null());
     }
     let status = command
@@ -114,7 +153,7 @@ fn execute(common: &Common, line: &str, is_interactive: bool) -> Result<bool, Fa
         0 => Ok(true),
         code => Err(Failure::Child(
             code,
-            format!("stopped at a `{}` that failed.", words[0]),
+            format!("stopped at a `{}` that failed.", words[0].display()),
         )),
     }
 }

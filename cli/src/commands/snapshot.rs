@@ -1,6 +1,7 @@
 //! `quorate snapshot`: save a backup, look into one, make a data directory of one.
 
-use clap::{Args, Subcommand};
+use clap::builder::BoolishValueParser;
+use clap::{ArgAction, Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::SnapshotRequest;
 use quorate_node::snapshot::{BUMP_MAX, Snapshot, Summary};
@@ -53,7 +54,7 @@ struct Source {
     /// A snapshot of Quorate or of etcd.
     file: PathBuf,
     /// Take a file that has no checksum: member/snap/db of a stopped etcd.
-    #[arg(long)]
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = ArgAction::Set, value_parser = BoolishValueParser::new(), value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     skip_hash_check: bool,
 }
 
@@ -61,9 +62,12 @@ struct Source {
 struct RestoreArgs {
     #[command(flatten)]
     source: Source,
-    /// The directory to make.
+    /// The directory to create. The default is NAME.etcd, as for a member.
     #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
+    /// The directory of the write-ahead log, if the member is started with --wal-dir.
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
     /// The name of this member.
     #[arg(long, default_value = "default")]
     name: String,
@@ -80,6 +84,12 @@ struct RestoreArgs {
     /// read again; 0 keeps revision and history.
     #[arg(long, value_name = "N", default_value_t = 1_000_000_000, value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
     bump_revision: u64,
+    /// Require that the history is compacted, which it always is after --bump-revision.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL", hide_possible_values = true)]
+    mark_compacted: Option<bool>,
+    /// etcdutl's tuning of bbolt, which is accepted with a warning.
+    #[arg(long, hide = true)]
+    initial_memory_map_size: Option<u64>,
 }
 
 pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
@@ -126,6 +136,18 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
 
 impl RestoreArgs {
     fn member(&self) -> Result<NodeConfig, Failure> {
+        if self
+            .mark_compacted
+            .is_some_and(|it| it != (self.bump_revision > 0))
+        {
+            return Err(Failure::usage(
+                "the history is compacted exactly when the revision is raised. Use \
+                 --mark-compacted with a --bump-revision above 0, or --bump-revision 0 without it.",
+            ));
+        }
+        if self.initial_memory_map_size.is_some() {
+            eprintln!("quorate snapshot: --initial-memory-map-size has no effect.");
+        }
         let member = flags::initial_member(
             &self.name,
             &self.initial_advertise_peer_urls,
@@ -134,7 +156,11 @@ impl RestoreArgs {
         );
         let member = member.map_err(|error| Failure::usage(error.message))?;
         Ok(NodeConfig {
-            data_dir: self.data_dir.clone(),
+            data_dir: self
+                .data_dir
+                .clone()
+                .unwrap_or_else(|| format!("{}.etcd", self.name).into()),
+            wal_dir: self.wal_dir.clone(),
             ..member
         })
     }

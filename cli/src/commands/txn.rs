@@ -28,11 +28,13 @@ Examples:
   END
   quorate txn --file take-lock.txn
 
-The language, one statement a line; # begins a comment, double quotes hold blanks and \\n \\t \\xNN:
+The language has one statement on each line:
+{}
+
 {}
 
 All operations of the chosen branch happen at once or not at all. The exit code is 0 whichever branch
-ran, and 3 when no answer came back.", txn_script::SUMMARY))]
+ran, and 3 when no answer came back.", txn_script::SUMMARY, crate::words::SUMMARY))]
 pub struct TxnArgs {
     /// Read the transaction from a file instead of standard input.
     #[arg(long, value_name = "PATH")]

@@ -392,7 +392,7 @@ impl Picture {
             let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
             table.row(vec![
                 member.ordinal.to_string(),
-                or_dash(&member.member_id.map(String::from)),
+                or_dash(&member.member_id.map(|id| id.to_string())),
                 format!("{}{}", member.role, mark(member, &self.status)),
                 state(member).to_owned(),
                 if member.ready {

@@ -322,7 +322,7 @@ const CASES: &[(&str, Harm, Fate)] = &[
         |dir| {
             fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).expect("our folder");
         },
-        Refused(&["0755", "chmod 700", "Nothing was changed"]),
+        Served,
     ),
     (
         "a file in its place",

@@ -222,7 +222,7 @@ fn callers_who_are_not_who_they_should_be_are_refused_with_the_reason() {
             (Some(expected), None),
             "{case}"
         );
-        wait_for(case, || member.log().contains(&format!("{expected:?}")));
+        wait_for(case, || member.log().contains(&expected.to_string()));
         member.check(case);
     }
     assert!(

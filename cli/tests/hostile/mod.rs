@@ -10,4 +10,5 @@ mod member;
 mod neighbors;
 mod peer;
 mod requests;
+mod resaved;
 mod strangers;

@@ -18,6 +18,8 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 const MB: usize = 1 << 20;
+/// Each stalled watcher holds at least one value of 1 MB, so this many always exceed the budget.
+const STALLED: usize = 270;
 
 fn scaled(count: usize) -> usize {
     count * rounds().div_ceil(2)
@@ -202,7 +204,7 @@ fn stalled_watchers_are_evicted_when_others_need_their_memory() {
     let member = Member::with_a_key();
     fill(&member, 20, &vec![b'x'; MB]);
     survives(&member, || {
-        let stalled = Vec::from_iter((0..scaled(100)).map(|_| stalled_watchers(&member, 1, 1)));
+        let stalled = Vec::from_iter((0..scaled(STALLED)).map(|_| stalled_watchers(&member, 1, 1)));
         wait_for("an eviction", || {
             member.metric("quorate_server_evictions_total") > 0
         });
@@ -231,7 +233,7 @@ fn stalled_watchers_are_evicted_over_http_1_too() {
         fill(&member, 20, &vec![b'x'; MB]);
         survives(&member, || {
             let open = || send(&member, &request);
-            let stalled = Vec::from_iter(std::iter::repeat_with(open).take(scaled(90)));
+            let stalled = Vec::from_iter(std::iter::repeat_with(open).take(scaled(STALLED)));
             wait_for("an eviction", || {
                 member.metric("quorate_server_evictions_total") > 0
             });

@@ -17,7 +17,13 @@ impl Drop for Nodes {
 fn start(dir: &std::path::Path, base: u16, node: u16) -> Child {
     let peers: Vec<String> = (1..=3)
         .filter(|other| *other != node)
-        .map(|other| format!("localhost:{}", base + other))
+        .map(|other| {
+            format!(
+                "{}:{}",
+                ["127.0.0.1", "localhost"][usize::from(node / 3)],
+                base + other
+            )
+        })
         .collect();
     let args = [
         "--id".to_owned(),
@@ -29,6 +35,25 @@ fn start(dir: &std::path::Path, base: u16, node: u16) -> Child {
         format!("--data-dir={}", dir.join(format!("node{node}")).display()),
     ];
     spawn_node(&args, &dir.join(format!("node{node}.log")))
+}
+
+#[test]
+fn nodes_with_different_lists_log_both() {
+    let (dir, base) = (tempfile::tempdir().expect("a folder"), free_ports());
+    let args = [
+        "--id=node2".to_owned(),
+        format!("--port={}", base + 2),
+        format!("--peers=localhost:{}", base + 1),
+        format!("--data-dir={}", dir.path().join("node2").display()),
+    ];
+    let log = dir.path().join("node2.log");
+    let _nodes = Nodes(vec![start(dir.path(), base, 1), spawn_node(&args, &log)]);
+    let [first, second, third] =
+        [1, 2, 3].map(|it| format!("\"http://localhost:{}\"", base + 1000 + it));
+    let lists = format!("ours={{{first}, {second}}} theirs={{{first}, {second}, {third}}}");
+    wait_for(&lists, || {
+        std::fs::read_to_string(&log).is_ok_and(|it| it.contains(&lists))
+    });
 }
 
 #[test]

@@ -31,10 +31,10 @@ pub struct KeyChange {
 }
 
 impl Reader {
-    /// The newest revision made before the second that this moment is in.
+    /// Returns the latest revision that was written at or before this time.
     pub fn revision_at(&self, unix_ms: u64) -> Revision {
-        let before = self.shared.state.read().timeline.before(unix_ms);
-        Revision(before.unwrap_or(FIRST_REVISION))
+        let latest = self.shared.state.read().timeline.at(unix_ms);
+        Revision(latest.unwrap_or(FIRST_REVISION))
     }
 
     /// The last changes of a key, the newest first; at most `limit`, never more than

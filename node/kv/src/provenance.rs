@@ -76,39 +76,34 @@ impl Authors {
     }
 }
 
-/// The last revision of every second in which something was written: enough to find the state at
-/// the beginning of any second, at sixteen bytes for each.
+/// The last revision of every millisecond in which something was written, at sixteen bytes each.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
-    seconds: VecDeque<(u64, i64)>,
+    writes: VecDeque<(u64, i64)>,
 }
 
 impl Timeline {
     /// Takes the next revision; neither number ever goes back.
     pub(super) fn note(&mut self, revision: i64, unix_ms: u64) {
-        let second = unix_ms / 1000;
-        match self.seconds.back_mut() {
-            Some((last, newest)) if *last >= second => *newest = revision,
-            _ => self.seconds.push_back((second, revision)),
+        match self.writes.back_mut() {
+            Some((last_ms, newest)) if *last_ms >= unix_ms => *newest = revision,
+            _ => self.writes.push_back((unix_ms, revision)),
         }
     }
 
-    /// The newest revision made before the second that `unix_ms` is in.
-    pub(super) fn before(&self, unix_ms: u64) -> Option<i64> {
-        let second = unix_ms / 1000;
-        let after = self.seconds.partition_point(|(made, _)| *made < second);
-        Some(self.seconds.get(after.checked_sub(1)?)?.1)
+    /// Returns the latest revision that was written at or before `unix_ms`.
+    pub(super) fn at(&self, unix_ms: u64) -> Option<i64> {
+        let after = self.writes.partition_point(|(made, _)| *made <= unix_ms);
+        Some(self.writes.get(after.checked_sub(1)?)?.1)
     }
 
-    /// Forgets seconds of which no revision can be read any more.
+    /// Forgets the times of revisions that cannot be read any more.
     pub(super) fn forget(&mut self, compacted: i64) {
-        while self
-            .seconds
-            .front()
-            .is_some_and(|(_, newest)| *newest < compacted)
-        {
-            self.seconds.pop_front();
-        }
+        let forgotten = self
+            .writes
+            .partition_point(|(_, newest)| *newest < compacted);
+        self.writes.drain(..forgotten);
+        self.writes.shrink_to(2 * self.writes.len());
     }
 }
 
@@ -126,18 +121,15 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_the_beginning_of_its_second() {
+    fn a_time_finds_the_revision_that_was_written_at_that_time() {
         let mut timeline = Timeline::default();
         for (revision, unix_ms) in [(2, 5_100), (3, 5_900), (4, 7_000), (5, 7_999)] {
             timeline.note(revision, unix_ms);
         }
-        let at = |unix_ms| timeline.before(unix_ms);
-        assert_eq!(at(5_999), None);
-        assert_eq!(at(6_000), Some(3));
-        assert_eq!(at(7_999), Some(3));
-        assert_eq!(at(8_000), Some(5));
+        let found = [5_099, 5_100, 5_899, 6_000, 7_999].map(|unix_ms| timeline.at(unix_ms));
+        assert_eq!(found, [None, Some(2), Some(2), Some(3), Some(5)]);
         timeline.forget(4);
-        assert_eq!(timeline.before(7_000), None, "it cannot be read any more");
-        assert_eq!(timeline.before(9_000), Some(5));
+        assert_eq!(timeline.at(6_999), None, "it cannot be read any more");
+        assert_eq!(timeline.at(9_000), Some(5));
     }
 }

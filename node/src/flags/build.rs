@@ -1,6 +1,5 @@
 //! From checked syntax to a [`NodeConfig`]: etcd's static flags.
 
-use super::compaction::duration_ms;
 use super::error::UsageError;
 use super::read::Raw;
 use super::{hot, observing, tls, tokens, urls};
@@ -14,11 +13,14 @@ use std::path::PathBuf;
 /// Longest election timeout, ms (as in etcd).
 const ELECTION_MS_MAX: u64 = 50_000;
 /// Most learners: with the voters beside them they fit into one record of the log.
-const LEARNERS_MAX: u64 = 256;
+pub(super) const LEARNERS_MAX: u64 = 256;
 pub(super) const NAME_BYTES_MAX: usize = 253;
 
 pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     let name = name(raw.text("name"), "name")?;
+    if name.contains('/') && !raw.is_set("data-dir") {
+        return Err(raw.invalid("name", "cannot name a directory; give --data-dir"));
+    }
     let client = raw.text("listen-client-urls");
     if raw.is_set("listen-client-urls") && !raw.is_set("advertise-client-urls") {
         return Err(UsageError::invalid(
@@ -51,12 +53,8 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
         let urls = initial_cluster.iter().map(|member| &member.peer_url);
         tls::peer_urls_agree(&tls, "initial-cluster", urls)?;
     }
-    let data_dir = match raw.text("data-dir") {
-        "" => PathBuf::from(format!("{name}.etcd")),
-        dir => PathBuf::from(dir),
-    };
     let config = NodeConfig {
-        data_dir,
+        data_dir: data_dir(raw),
         listen_client: urls::listen_addresses("listen-client-urls", client)?,
         listen_plaintext: match tls.client {
             Some(_) => urls::listen_addresses_with("listen-client-urls", client, false)?,
@@ -84,6 +82,13 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     with_limits(raw, config)
 }
 
+pub(super) fn data_dir(raw: &Raw) -> PathBuf {
+    match raw.text("data-dir") {
+        "" => PathBuf::from(format!("{}.etcd", raw.text("name"))),
+        dir => PathBuf::from(dir),
+    }
+}
+
 fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
     let (domain, name) = (raw.text("discovery-srv"), raw.text("discovery-srv-name"));
     let why = match domain {
@@ -103,7 +108,7 @@ fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
 }
 
 fn comparing(raw: &Raw) -> Result<Comparing, UsageError> {
-    let ms = |flag| duration_ms(flag, raw.text(flag));
+    let ms = |flag| raw.duration_ms(flag);
     let mut periods = vec![ms("corrupt-check-time")?];
     if raw.bool("compact-hash-check-enabled")? {
         periods.push(ms("compact-hash-check-time")?);
@@ -208,12 +213,13 @@ fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, U
 
 fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
     let mut members = Vec::new();
-    for pair in text.split(',') {
+    for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
         let Some((member, url)) = pair.trim().split_once('=') else {
             return Err(UsageError::invalid(format!(
                 "--initial-cluster \"{pair}\" has no =; it is a list of name=http://host:port"
             )));
         };
+        let url = url.trim();
         urls::check("initial-cluster", url)?;
         let duplicate = members
             .iter()
@@ -232,10 +238,10 @@ fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
 }
 
 pub(super) fn name(text: &str, flag: &str) -> Result<String, UsageError> {
-    if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(['/', '\0', ',', '=']) {
+    if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(['\0', ',', '=']) {
         let shown: String = text.chars().take(60).collect();
         return Err(UsageError::invalid(format!(
-            "--{flag} \"{shown}\": a name has 1 to {NAME_BYTES_MAX} bytes and none of / , ="
+            "--{flag} \"{shown}\": a name has 1 to {NAME_BYTES_MAX} bytes, and no comma or ="
         )));
     }
     Ok(text.to_owned())
@@ -281,7 +287,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
     // As in etcd, 0 means the default, and anything else at least 100 ms.
     let flag = "watch-progress-notify-interval";
-    if let ms @ 1.. = duration_ms(flag, raw.text(flag))? {
+    if let ms @ 1.. = raw.duration_ms(flag)? {
         config.watch_progress_ms = ms.max(100);
     }
     let learners = positive(raw, "max-learners")?;
@@ -302,7 +308,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
 }
 
 fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
-    config.rollback_window_ms = duration_ms("rollback-window", raw.text("rollback-window"))?;
+    config.rollback_window_ms = raw.duration_ms("rollback-window")?;
     if raw.is_set("max-feature-level") {
         let (level, latest) = (raw.number("max-feature-level")?, FeatureLevel::LATEST.0);
         let supported = u32::try_from(level)
@@ -329,7 +335,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     observing::configure(raw, &mut config)?;
     config.comparison = comparing(raw)?;
     config.reuses_ports = raw.bool("socket-reuse-port")?;
-    let ms = |flag| duration_ms(flag, raw.text(flag));
+    let ms = |flag| raw.duration_ms(flag);
     config.ping_timeout_ms = ms("grpc-keepalive-timeout")?;
     config.ping_interval_ms = match ms("grpc-keepalive-interval")? {
         // As in etcd.

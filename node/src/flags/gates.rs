@@ -1,17 +1,18 @@
 //! `--feature-gates`, which installers such as kubeadm always pass.
 
 use super::error::UsageError;
-use super::read::Raw;
+use super::read::{Raw, parse_bool};
 
 enum Gate {
     /// The same as this flag of etcd 3.5.
     Flag(&'static str),
     /// It has no effect, for this reason.
     Moot(&'static str),
-    OnlyOff,
+    /// It stands for every gate that is off by default.
+    AllAlpha,
 }
 
-use Gate::{Flag, Moot, OnlyOff};
+use Gate::{AllAlpha, Flag, Moot};
 
 #[rustfmt::skip]
 const GATES: &[(&str, Gate)] = &[
@@ -22,23 +23,31 @@ const GATES: &[(&str, Gate)] = &[
     ("FastLeaseKeepAlive", Moot("keep-alives always ask a quorum")),
     ("StopGRPCServiceOnDefrag", Moot("defragmenting blocks nothing")),
     ("TxnModeWriteWithSharedBuffer", Moot("there is no such buffer")),
-    ("SetMemberLocalAddr", OnlyOff),
-    ("PriorityRequest", OnlyOff),
+    ("SetMemberLocalAddr", Moot("the system chooses the source address of peer connections")),
+    ("PriorityRequest", Moot("all requests have the same priority")),
+    ("AllBeta", Moot("no beta gate switches anything")),
+    ("AllAlpha", AllAlpha),
 ];
 
 /// Turns gates into flags and warnings.
 pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
-    let text = raw.text("feature-gates").to_owned();
-    for pair in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
+    let mut pairs = raw.list("feature-gates");
+    // A gate that is named wins over one that stands for several.
+    pairs.sort_by_key(|pair| !pair.starts_with("All"));
+    for pair in pairs {
         let refuse = |why| Err(UsageError::invalid(format!("--feature-gates {pair} {why}")));
-        let Some((name, value @ ("true" | "false"))) = pair.split_once('=') else {
+        let (name, value) = pair.split_once('=').unwrap_or_default();
+        let (name, value) = (name.trim(), value.trim());
+        if parse_bool(value).is_none() {
             return refuse("is neither Name=true nor Name=false");
-        };
+        }
         match GATES.iter().find(|(known, _)| *known == name) {
             None => return refuse("names no gate of etcd 3.7; leave it out"),
             Some((_, Flag(flag))) => raw.set(flag, value),
-            Some((_, OnlyOff)) if value == "false" => {}
-            Some((_, OnlyOff)) => return refuse("is not served by this version; leave it out"),
+            Some((_, AllAlpha)) => {
+                raw.set("initial-corrupt-check", value);
+                raw.set("compact-hash-check-enabled", value);
+            }
             Some((_, Moot(why))) => {
                 let warning = format!("--feature-gates {pair} has no effect: {why}");
                 raw.warnings.push(warning);

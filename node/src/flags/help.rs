@@ -26,7 +26,7 @@ pub(super) fn text(called_as: CalledAs) -> String {
         line(&mut text, flag);
     }
     let accepted: Vec<&str> = names(Mark::Accepted);
-    let refused: Vec<&str> = names(Mark::NotServed);
+    let refused: Vec<&str> = [names(Mark::Removed), names(Mark::NotServed)].concat();
     let _ = write!(
         text,
         "  --version                        print versions and exit\n\

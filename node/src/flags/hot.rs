@@ -48,10 +48,10 @@ pub fn hot_over(
 
 /// The level as this server's log has it.
 pub(super) fn log_level(raw: &Raw) -> Result<&'static str, UsageError> {
-    match raw.text("log-level") {
+    match raw.text("log-level").to_ascii_lowercase().as_str() {
         "debug" => Ok("debug"),
         "info" => Ok("info"),
-        "warn" => Ok("warn"),
+        "warn" | "warning" => Ok("warn"),
         // The two levels above error exist in etcd's logger only.
         "error" | "dpanic" | "panic" | "fatal" => Ok("error"),
         other => Err(UsageError::invalid(format!(

@@ -1,23 +1,27 @@
 //! The command line and environment of a node: etcd's flags and `ETCD_*` variables, and a short
-//! form for trying it out by hand. Text in, [`NodeConfig`] out; only `--config-file` is opened.
+//! form for trying it out by hand. Text in, [`NodeConfig`] out. Only `--config-file` is opened.
 //!
 //! May assume nothing about its input. Must not know: sockets, disks, the member. Host names are
 //! resolved here, because a listener needs an address.
 
 mod build;
+mod common_names;
 mod compaction;
+mod environment;
 mod error;
 mod file;
 mod gates;
 mod help;
 mod hot;
 mod observing;
+mod own_host;
 mod read;
 mod settings;
 mod short;
 mod table;
 mod tls;
 mod tokens;
+mod tolerance;
 mod urls;
 
 use crate::config::NodeConfig;
@@ -66,7 +70,8 @@ pub struct LogConfig {
 
 /// When a log file is set aside, and for how long it is kept then; 0 is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
+#[non_exhaustive]
 pub struct Rotation {
     /// Size of a file, MiB; 0 for 100.
     #[serde(rename = "maxsize")]
@@ -79,8 +84,6 @@ pub struct Rotation {
     pub files_max: u32,
     /// Whether they are compressed.
     pub compress: bool,
-    /// Refused: names have the time in UTC.
-    localtime: bool,
 }
 
 /// Where log lines go.
@@ -103,26 +106,40 @@ pub fn parse(
     args: &[String],
     env: &BTreeMap<String, String>,
 ) -> Result<Request, UsageError> {
-    let mut raw = read::read(args, env)?;
+    let mut raw = read::arguments(args)?;
     if raw.help {
         return Ok(Request::Print(help::text(called_as)));
     }
     if raw.version {
         return Ok(Request::Print(version(called_as)));
     }
-    let path = raw.text("config-file");
-    if !path.is_empty() {
-        build::refuse_if_managed(&raw, "config-file")?;
-        raw = file::read(path)?;
+    let variable = env
+        .get("ETCD_CONFIG_FILE")
+        .map(|it| it.trim_end_matches('\r'));
+    match (raw.text("config-file"), variable.unwrap_or_default()) {
+        ("", "") => environment::read(called_as, env, &mut raw)?,
+        ("", path) | (path, _) => {
+            build::refuse_if_managed(&raw, "config-file")?;
+            raw = file::read(called_as, path)?;
+        }
     }
+    read::check_served(&mut raw)?;
     gates::resolve(&mut raw)?;
+    if !raw.bool("managed")? {
+        tolerance::adjust(&mut raw);
+    }
     tls::drop_unused_peer_files(&mut raw);
+    tls::drop_unserved_suites(&mut raw)?;
     let config = if raw.is_set("id") || raw.is_set("port") || raw.is_set("peers") {
         short::build(&raw)?
     } else {
+        if raw.is_set("host") {
+            raw.warnings
+                .push("--host has no effect without --id and --port".to_owned());
+        }
         build::build(&raw)?
     };
-    let log = observing::log(called_as, &raw)?;
+    let log = observing::log(called_as, raw)?;
     Ok(Request::Run(Box::new(config), log))
 }
 
@@ -136,5 +153,7 @@ pub fn version(called_as: CalledAs) -> String {
     }
 }
 
+#[cfg(test)]
+mod drop_in_tests;
 #[cfg(test)]
 mod tests;

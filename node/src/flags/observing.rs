@@ -1,10 +1,10 @@
 //! The flags of logs, metrics and traces.
 
-use super::compaction::duration_ms;
 use super::error::UsageError;
 use super::read::Raw;
 use super::{CalledAs, LogConfig, LogOutput, Rotation, hot, urls};
 use crate::config::{NodeConfig, Tracing};
+use serde_json::{Map, Value};
 use std::path::PathBuf;
 
 pub(super) fn configure(raw: &Raw, config: &mut NodeConfig) -> Result<(), UsageError> {
@@ -27,7 +27,7 @@ pub(super) fn configure(raw: &Raw, config: &mut NodeConfig) -> Result<(), UsageE
             "--{flag} with https:// needs --cert-file and --key-file; give them, or write http://"
         )));
     }
-    let ms = |flag| duration_ms(flag, raw.text(flag));
+    let ms = |flag| raw.duration_ms(flag);
     config.slow_request_ms = ms("warning-unary-request-duration")?;
     config.slow_apply_ms = ms("warning-apply-duration")?;
     if raw.bool("enable-distributed-tracing")? {
@@ -82,7 +82,7 @@ fn without_their_switch(raw: &Raw) -> Result<Vec<String>, UsageError> {
     Ok(warnings)
 }
 
-pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageError> {
+pub(super) fn log(called_as: CalledAs, mut raw: Raw) -> Result<LogConfig, UsageError> {
     let json = match raw.text("log-format") {
         "" => called_as == CalledAs::Etcd,
         "json" => true,
@@ -111,21 +111,29 @@ pub(super) fn log(called_as: CalledAs, raw: &Raw) -> Result<LogConfig, UsageErro
         return Err(UsageError::invalid(why.to_owned()));
     }
     Ok(LogConfig {
-        level: hot::log_level(raw)?,
+        level: hot::log_level(&raw)?,
         json,
         outputs,
-        rotation: is_rotated.then(|| rotation(raw)).transpose()?,
-        warnings: [raw.warnings.clone(), without_their_switch(raw)?].concat(),
+        rotation: is_rotated.then(|| rotation(&mut raw)).transpose()?,
+        warnings: [raw.warnings.clone(), without_their_switch(&raw)?].concat(),
     })
 }
 
-fn rotation(raw: &Raw) -> Result<Rotation, UsageError> {
-    let why = match serde_json::from_str::<Rotation>(raw.text("log-rotation-config-json")) {
-        Ok(it) if it.localtime => "names of files have the time in UTC; leave localtime out".into(),
-        Ok(rotation) => return Ok(rotation),
-        Err(error) => error.to_string(),
-    };
-    Err(UsageError::invalid(format!(
-        "--log-rotation-config-json: {why}"
-    )))
+/// Like Go, this ignores the case of keys, and keys that it does not know.
+fn rotation(raw: &mut Raw) -> Result<Rotation, UsageError> {
+    let flag = "log-rotation-config-json";
+    let fields = serde_json::from_str::<Map<String, Value>>(&raw.text(flag).to_lowercase());
+    let rotation = fields.and_then(|fields| {
+        let is_ignored = |(key, value): &(&String, &Value)| {
+            !["maxsize", "maxage", "maxbackups", "compress"].contains(&key.as_str())
+                && **value != false
+        };
+        for (key, _) in fields.iter().filter(is_ignored) {
+            raw.warnings
+                .push(format!("{key:?} in --{flag} has no effect"));
+        }
+        serde_json::from_value(fields.into())
+    });
+    let example = r#"{"maxsize": 100, "maxage": 7, "maxbackups": 5, "compress": true}"#;
+    rotation.map_err(|_| raw.invalid(flag, &format!("is not JSON of the form {example}")))
 }

@@ -1,17 +1,24 @@
 //! Arguments and environment as a map from flag to text: syntax only, no meaning.
 //!
 //! Follows Go's flag syntax, which etcd uses: one or two dashes, `--flag=value` or `--flag value`,
-//! a boolean without a value is true. The same option as flag and as variable is an error.
+//! a boolean without a value is true. An empty value stands for the default.
 
 use super::error::UsageError;
-use super::table::{Flag, Kind, Mark, flags};
+use super::table::{Flag, Kind, Mark, flags, lookup};
+use quorate_api::text::excerpt;
+use quorate_api::units::{self, DURATION_EXAMPLES, SIZE_EXAMPLES};
 use std::collections::BTreeMap;
 
 /// Longest accepted argument, bytes: more than any list of members needs.
 const ARGUMENT_BYTES_MAX: usize = 64 * 1024;
 
-/// Variables that start with `ETCD_` and are not flags.
-const NOT_FLAGS: &[&str] = &["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH"];
+/// Flags of etcd 0.4 and of Go's test runner, which etcd still accepts and ignores.
+const IGNORED_BY_ETCD: &str = "cluster-active-size cluster-remove-delay cluster-sync-interval \
+    config force max-result-buffer max-retry-attempts peer-heartbeat-interval \
+    peer-election-timeout retry-interval snapshot v vv test.coverprofile test.outputdir";
+
+/// For these flags, an empty argument is a value.
+const MAY_BE_EMPTY: [&str; 2] = ["auth-token", "initial-cluster-token"];
 
 /// What was given, by flag name.
 #[derive(Debug, Default)]
@@ -37,7 +44,15 @@ impl Raw {
     }
 
     pub(super) fn set(&mut self, name: &'static str, value: &str) {
-        self.values.insert(name, value.to_owned());
+        if value.is_empty() && !MAY_BE_EMPTY.contains(&name) {
+            return self.unset(name);
+        }
+        let is_bool = lookup(name).is_some_and(|flag| flag.kind == Kind::Bool);
+        let canonical = parse_bool(value)
+            .filter(|_| is_bool)
+            .map(|it| it.to_string());
+        self.values
+            .insert(name, canonical.unwrap_or_else(|| value.to_owned()));
     }
 
     pub(super) fn unset(&mut self, name: &str) {
@@ -51,40 +66,78 @@ impl Raw {
             .map_or_else(|| default(name), String::as_str)
     }
 
+    /// Returns the items of a comma-separated list.
+    pub(super) fn list(&self, name: &str) -> Vec<String> {
+        let items = self.text(name).split(',').map(str::trim);
+        items
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// A flag whose name ends in `-bytes` also accepts a size.
     pub(super) fn number(&self, name: &str) -> Result<i64, UsageError> {
-        let text = self.text(name);
-        text.parse()
-            .map_err(|_| UsageError::invalid(format!("--{name} \"{text}\" is not a whole number")))
+        let (text, is_size) = (self.text(name), name.ends_with("-bytes"));
+        let size = || units::bytes(text).filter(|_| is_size)?.try_into().ok();
+        parse_integer(text)
+            .or_else(size)
+            .ok_or_else(|| match is_size {
+                true => self.invalid(name, &format!("is not a size such as {SIZE_EXAMPLES}")),
+                false => self.invalid(name, "is not a whole number"),
+            })
+    }
+
+    pub(super) fn duration_ms(&self, name: &str) -> Result<u64, UsageError> {
+        units::duration_ms(self.text(name)).ok_or_else(|| {
+            self.invalid(
+                name,
+                &format!("is not a duration such as {DURATION_EXAMPLES}"),
+            )
+        })
     }
 
     pub(super) fn bool(&self, name: &str) -> Result<bool, UsageError> {
-        match self.text(name) {
-            "true" | "1" | "t" | "T" | "TRUE" | "True" => Ok(true),
-            "false" | "0" | "f" | "F" | "FALSE" | "False" => Ok(false),
-            text => Err(UsageError::invalid(format!(
-                "--{name} \"{text}\" is neither true nor false"
-            ))),
-        }
+        parse_bool(self.text(name)).ok_or_else(|| self.invalid(name, "is neither true nor false"))
     }
+
+    /// Returns an error that quotes the flag's value.
+    pub(super) fn invalid(&self, name: &str, why: &str) -> UsageError {
+        UsageError::invalid(format!("--{name} {:?} {why}", excerpt(self.text(name))))
+    }
+}
+
+pub(super) fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "true" | "1" | "t" | "T" | "TRUE" | "True" => Some(true),
+        "false" | "0" | "f" | "F" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
+/// Parses an integer as Go writes it, except that a leading zero does not mean octal.
+fn parse_integer(text: &str) -> Option<i64> {
+    let digits = text.trim().replace('_', "").to_ascii_lowercase();
+    let number = match digits.split_at_checked(2) {
+        Some(("0x", digits)) => i128::from_str_radix(digits, 16),
+        Some(("0o", digits)) => i128::from_str_radix(digits, 8),
+        Some(("0b", digits)) => i128::from_str_radix(digits, 2),
+        _ => digits.parse(),
+    };
+    number.ok()?.min(i64::MAX.into()).try_into().ok()
 }
 
 fn default(name: &str) -> &'static str {
-    flags()
-        .iter()
-        .find(|flag| flag.name == name)
-        .map_or("", |flag| flag.default)
+    lookup(name).map_or("", |flag| flag.default)
 }
 
-/// Reads arguments, then variables.
-pub(super) fn read(args: &[String], env: &BTreeMap<String, String>) -> Result<Raw, UsageError> {
+pub(super) fn arguments(args: &[String]) -> Result<Raw, UsageError> {
     let mut raw = Raw::default();
     let mut rest = args.iter();
     while let Some(argument) = rest.next() {
-        read_argument(argument, &mut rest, &mut raw)?;
-    }
-    if !raw.help && !raw.version {
-        read_environment(env, &mut raw)?;
-        refuse_what_is_not_served(&mut raw)?;
+        // It ends the flags, and a member takes nothing else.
+        if argument != "--" || !rest.as_slice().is_empty() {
+            read_argument(argument, &mut rest, &mut raw)?;
+        }
     }
     Ok(raw)
 }
@@ -115,6 +168,10 @@ fn read_argument<'a>(
     match name {
         "help" | "h" => raw.help = true,
         "version" => raw.version = true,
+        _ if IGNORED_BY_ETCD.split(' ').any(|ignored| ignored == name) => {
+            raw.warnings
+                .push(format!("--{name} has no effect on this server"));
+        }
         _ => {
             let flag = find(name)?;
             let value = match (value, flag.kind) {
@@ -124,30 +181,26 @@ fn read_argument<'a>(
                     UsageError::unknown(format!("--{name} needs a value: --{name}=…"))
                 })?,
             };
-            raw.values.insert(flag.name, value);
+            raw.set(flag.name, &value);
         }
     }
     Ok(())
 }
 
 fn find(name: &str) -> Result<&'static Flag, UsageError> {
-    // Releases up to 3.6 spell some flags with this prefix; installers still pass it.
-    let plain = name.strip_prefix("experimental-").unwrap_or(name);
-    flags()
-        .iter()
-        .find(|flag| flag.name == plain)
-        .ok_or_else(|| {
-            let shown: String = name.chars().take(60).collect();
-            UsageError::unknown(match nearest(plain) {
-                Some(near) => {
-                    format!("flag --{shown} does not exist; did you mean --{near}? See --help")
-                }
-                None => format!("flag --{shown} does not exist; see --help for those that do"),
-            })
+    lookup(name).ok_or_else(|| {
+        let shown = excerpt(name);
+        UsageError::unknown(match nearest(name.trim_start_matches("experimental-")) {
+            Some(near) => {
+                format!("flag --{shown} does not exist; did you mean --{near}? See --help")
+            }
+            None => format!("flag --{shown} does not exist; see --help for those that do"),
         })
+    })
 }
 
-fn nearest(name: &str) -> Option<&'static str> {
+/// Returns the flag that a mistyped name probably means.
+pub(super) fn nearest(name: &str) -> Option<&'static str> {
     if name.len() > 60 {
         return None;
     }
@@ -159,50 +212,28 @@ fn nearest(name: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-fn read_environment(env: &BTreeMap<String, String>, raw: &mut Raw) -> Result<(), UsageError> {
-    for (variable, value) in env.range("ETCD_".to_owned()..) {
-        let Some(rest) = variable.strip_prefix("ETCD_") else {
-            break;
-        };
-        if NOT_FLAGS.contains(&variable.as_str()) {
-            continue;
-        }
-        let name = rest.to_ascii_lowercase().replace('_', "-");
-        let plain = name.strip_prefix("experimental-").unwrap_or(&name);
-        let Some(flag) = flags().iter().find(|flag| flag.name == plain) else {
-            raw.warnings.push(format!(
-                "the variable {variable} belongs to no flag and is ignored"
-            ));
-            continue;
-        };
-        if raw.is_set(flag.name) {
-            return Err(UsageError::invalid(format!(
-                "--{plain} and the variable {variable} are both set; remove one of them"
-            )));
-        }
-        raw.values.insert(flag.name, value.clone());
-    }
-    Ok(())
-}
-
-fn refuse_what_is_not_served(raw: &mut Raw) -> Result<(), UsageError> {
+/// Rejects the flags that are not served, and warns about those that have no effect.
+pub(super) fn check_served(raw: &mut Raw) -> Result<(), UsageError> {
     let mut warnings = Vec::new();
     for flag in flags() {
         let Some(value) = raw.values.get(flag.name) else {
             continue;
         };
-        let harmless = value.is_empty() || value == flag.default;
+        let harmless = value == flag.default || flag.name == "proxy" && value == "false";
         match flag.mark {
             Mark::Served => {}
             Mark::Accepted if harmless => {}
+            Mark::Accepted if flag.name.ends_with("password") => {
+                warnings.push(format!("--{} has no effect on this server", flag.name));
+            }
             Mark::Accepted => {
                 warnings.push(format!(
                     "--{}={value} has no effect on this server",
                     flag.name
                 ));
             }
-            Mark::NotServed if harmless => {}
-            Mark::NotServed => {
+            Mark::NotServed | Mark::Removed if harmless => {}
+            Mark::NotServed | Mark::Removed => {
                 return Err(UsageError::invalid(format!(
                     "--{}={value} asks for something that this version does not do; \
                      leave it out to start without it",

@@ -8,8 +8,9 @@
 use super::build::{name, with_limits};
 use super::error::UsageError;
 use super::read::Raw;
-use super::urls;
+use super::{own_host, urls};
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
+use quorate_api::host::is_host;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -33,6 +34,11 @@ const EXCLUDED: &[&str] = &[
 const EXAMPLE: &str =
     "for example: quorate node --id node1 --port 8001 --peers localhost:8002,localhost:8003";
 
+pub(super) fn contradicting_flag(raw: &Raw) -> Option<&'static str> {
+    let mut excluded = EXCLUDED.iter().chain(super::tls::FLAGS).copied();
+    excluded.find(|flag| raw.is_set(flag))
+}
+
 pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     for flag in ["id", "port"] {
         if !raw.is_set(flag) {
@@ -41,17 +47,27 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
             )));
         }
     }
-    let excluded = EXCLUDED.iter().chain(super::tls::FLAGS);
-    if let Some(flag) = excluded.copied().find(|flag| raw.is_set(flag)) {
+    if let Some(flag) = contradicting_flag(raw) {
         return Err(UsageError::invalid(format!(
             "--{flag} does not go with the short form (--id, --port, --peers); {EXAMPLE}"
         )));
     }
     let id = name(raw.text("id"), "id")?;
-    let host = raw.text("host");
-    let port = port(raw.text("port"))?;
-    let own = format!("{host}:{port}");
-    let nodes = nodes(&own, raw.text("peers"))?;
+    if id.contains('/') {
+        return Err(raw.invalid("id", "cannot name a directory; leave out the slash"));
+    }
+    let (port, peers) = (port(raw.text("port"))?, peers(raw)?);
+    let host = match raw.text("host") {
+        "" => own_host::derive(&id, port, &peers, &own_host::System).ok_or_else(|| {
+            UsageError::invalid(format!(
+                "the name by which the other nodes reach this one cannot be derived. Add --host \
+                 with the host that their --peers list for port {port}"
+            ))
+        })?,
+        host => host.to_owned(),
+    };
+    let own = node(&host, port);
+    let nodes = nodes(&own, &peers)?;
     let start = Start::Static {
         initial_cluster: nodes
             .iter()
@@ -74,11 +90,11 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
         "" => PathBuf::from(format!("{id}.quorate")),
         dir => PathBuf::from(dir),
     };
-    let listen = |port| SocketAddr::new(listen_ip(host), port);
+    let listen = |port| SocketAddr::new(listen_ip(&host), port);
     let config = NodeConfig {
         data_dir,
         listen_client: vec![listen(port)],
-        advertise_client_urls: vec![format!("http://{own}")],
+        advertise_client_urls: vec![format!("http://{host}:{port}")],
         listen_peer: vec![listen(port + PEER_PORT_OFFSET)],
         advertise_peer_urls: vec![peer_url(&own)?],
         listen_admin: match raw.text("listen-admin") {
@@ -91,18 +107,34 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     with_limits(raw, config)
 }
 
-/// Every node once, ourselves first.
-fn nodes(own: &str, peers: &str) -> Result<Vec<String>, UsageError> {
-    let mut nodes = vec![own.to_owned()];
-    for peer in peers
-        .split(',')
-        .map(str::trim)
-        .filter(|peer| !peer.is_empty())
-    {
-        let (host, port) = peer.rsplit_once(':').ok_or_else(|| {
+/// Returns the host and the client port of each entry of `--peers`.
+fn peers(raw: &Raw) -> Result<Vec<(String, u16)>, UsageError> {
+    let parse = |peer: String| {
+        let authority = peer
+            .strip_prefix("http://")
+            .unwrap_or(&peer)
+            .trim_end_matches('/');
+        let parts = authority.rsplit_once(':').filter(|(host, _)| is_host(host));
+        let (host, port) = parts.ok_or_else(|| {
             UsageError::invalid(format!("--peers \"{peer}\" is not host:port; {EXAMPLE}"))
         })?;
-        let node = format!("{host}:{}", self::port(port)?);
+        Ok((host.to_owned(), self::port(port)?))
+    };
+    raw.list("peers").into_iter().map(parse).collect()
+}
+
+/// Returns the one spelling of a node from which its ID is derived.
+fn node(host: &str, port: u16) -> String {
+    match host {
+        "127.0.0.1" => format!("localhost:{port}"),
+        _ => format!("{host}:{port}"),
+    }
+}
+
+/// Every node once, ourselves first.
+fn nodes(own: &str, peers: &[(String, u16)]) -> Result<Vec<String>, UsageError> {
+    let mut nodes = vec![own.to_owned()];
+    for node in peers.iter().map(|(host, port)| node(host, *port)) {
         if !nodes.contains(&node) {
             nodes.push(node);
         }
@@ -116,11 +148,12 @@ fn nodes(own: &str, peers: &str) -> Result<Vec<String>, UsageError> {
     Ok(nodes)
 }
 
-/// Only a node that others reach by another name than localhost listens beyond loopback.
+/// A node that the others reach by a loopback address listens only there.
 fn listen_ip(host: &str) -> IpAddr {
-    match host {
-        "localhost" | "127.0.0.1" => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) if ip.is_loopback() => ip,
+        _ if host == "localhost" => Ipv4Addr::LOCALHOST.into(),
+        _ => Ipv4Addr::UNSPECIFIED.into(),
     }
 }
 

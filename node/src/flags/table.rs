@@ -16,6 +16,9 @@ pub enum Mark {
     /// It would change what users rely on and is not served yet: refused unless it is left at the
     /// default.
     NotServed,
+    /// etcd 3.7 no longer has it, and it changed the role of the process. The flag is rejected
+    /// unless it is left at the default. The variable and the config key are ignored, as in etcd.
+    Removed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +31,7 @@ pub struct Flag {
 }
 
 use Kind::{Bool, Number, Text};
-use Mark::{Accepted, NotServed, Served};
+use Mark::{Accepted, NotServed, Removed, Served};
 
 const fn flag(
     name: &'static str,
@@ -51,13 +54,20 @@ pub fn flags() -> &'static [Flag] {
     FLAGS
 }
 
+/// Finds a flag. Releases of etcd up to 3.6 spell some names with the prefix `experimental-`.
+pub fn lookup(name: &str) -> Option<&'static Flag> {
+    let name = name.strip_prefix("experimental-").unwrap_or(name);
+    FLAGS.iter().find(|flag| flag.name == name)
+}
+
 #[rustfmt::skip]
 const FLAGS: &[Flag] = &[
     // Trying it out: the short form.
     flag("id", "", Text, Served, "short form: name of this node, for instance node1"),
     flag("port", "", Number, Served, "short form: client port; the peer port is 1000 higher"),
     flag("peers", "", Text, Served, "short form: host:port of the other nodes, comma-separated"),
-    flag("host", "localhost", Text, Served, "short form: host name the other nodes reach us by"),
+    flag("host", "", Text, Served,
+        "short form: this host as the other nodes list it (default: derived from --peers)"),
     // Member.
     flag("name", "default", Text, Served, "name of this member"),
     flag("data-dir", "", Text, Served, "directory of all data (default: ${name}.etcd)"),
@@ -166,7 +176,7 @@ const FLAGS: &[Flag] = &[
         "the log is trimmed all the time: see --snapshot-catchup-entries"),
     flag("snapshot-catchup-entries", "5000", Number, Served, "entries kept for slow followers"),
     flag("quota-backend-bytes", "0", Number, Served,
-        "most stored bytes in use; 0: 2 GiB, negative: none"),
+        "most stored bytes in use, such as 8Gi; 0: 2 GiB, negative: none"),
     flag("quota-alarm", "", Bool, Served,
         "a full quota stops writes until `alarm disarm` (default: true, unless --managed)"),
     flag("auto-compaction-mode", "periodic", Text, Served,
@@ -244,13 +254,22 @@ const FLAGS: &[Flag] = &[
     flag("proxy-dial-timeout", "1000", Number, Accepted, ""),
     flag("proxy-write-timeout", "5000", Number, Accepted, ""),
     flag("proxy-read-timeout", "0", Number, Accepted, ""),
-    flag("proxy", "off", Text, NotServed, ""),
-    flag("enable-v2", "false", Bool, NotServed, ""),
-    // What users rely on and this version does not do: silently ignoring it would be a lie.
-    flag("discovery", "", Text, NotServed, ""),
-    flag("discovery-proxy", "", Text, NotServed, ""),
+    flag("discovery-cert", "", Text, Accepted, ""),
+    flag("discovery-key", "", Text, Accepted, ""),
+    flag("discovery-cacert", "", Text, Accepted, ""),
+    flag("discovery-user", "", Text, Accepted, ""),
+    flag("discovery-password", "", Text, Accepted, ""),
+    flag("discovery-proxy", "", Text, Accepted, ""),
+    flag("enable-v2", "false", Bool, Accepted, ""),
+    flag("enable-v2v3", "", Text, Accepted, ""),
+    flag("log-package-levels", "", Text, Accepted, ""),
+    flag("debug", "false", Bool, Accepted, ""),
+    flag("wait-cluster-ready-timeout", "5s", Text, Accepted, ""),
+    flag("next-cluster-version-compatible", "false", Bool, Accepted, ""),
+    flag("set-member-localaddr", "false", Bool, Accepted, ""),
+    // Ignoring these would start a cluster of one where the user expects to join another.
+    flag("proxy", "off", Text, Removed, ""),
+    flag("discovery", "", Text, Removed, ""),
     flag("discovery-endpoints", "", Text, NotServed, ""),
     flag("discovery-token", "", Text, NotServed, ""),
-    flag("log-package-levels", "", Text, NotServed, ""),
-    flag("debug", "false", Bool, NotServed, ""),
 ];

@@ -5,7 +5,7 @@ use crate::config::{AutoCompaction, InitialState, NodeConfig, Start};
 use quorate_member::tls::{Allowed, Callers, Own, Version};
 use std::collections::BTreeMap;
 
-fn request(line: &str, env: &[(&str, &str)]) -> Result<Request, super::UsageError> {
+pub(super) fn request(line: &str, env: &[(&str, &str)]) -> Result<Request, super::UsageError> {
     let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     let env: BTreeMap<String, String> = env
         .iter()
@@ -115,6 +115,8 @@ fn the_environment_is_read_and_must_not_contradict_a_flag() {
     );
 }
 
+const MANAGED: &str = "--managed --listen-admin=127.0.0.1:1";
+
 type Refusal = (&'static str, u8, &'static str);
 
 fn check_refusals(table: &[Refusal]) {
@@ -143,20 +145,20 @@ fn wrong_flags_and_values_are_named_with_their_remedy() {
             1,
             "is shorter than five times --heartbeat-interval",
         ),
-        ("--max-learners=257", 1, "is more than 256"),
+        (
+            "--managed --listen-admin=127.0.0.1:1 --max-learners=257",
+            1,
+            "is more than 256",
+        ),
         ("--election-timeout 200", 1, "shorter than five times"),
         ("--election-timeout 60000", 1, "longer than 50000 ms"),
-        ("--max-request-bytes 5", 1, "not between 1024"),
-        ("--max-request-bytes 16777216", 1, "and 16711680"),
+        ("--max-request-bytes 2mb", 1, "is not a size such as"),
         ("--await-auth", 1, "needs --listen-admin"),
-        ("--cors example.org", 1, "is not an origin"),
-        ("--cors https://*.example.org", 1, "is not an origin"),
-        ("--metrics all", 1, "neither basic nor extensive"),
         ("--auto-tls", 1, "write https://"),
-        ("--enable-v2", 1, "this version does not do"),
+        ("--proxy=on", 1, "this version does not do"),
         ("--log-level loud", 1, "none of debug, info, warn, error"),
         ("--log-format xml", 1, "neither json nor console"),
-        ("--name a/b", 1, "a name has 1 to"),
+        ("--name a,b", 1, "a name has 1 to"),
         (
             "--strict-reconfig-check=perhaps",
             1,
@@ -207,9 +209,8 @@ fn a_retention_counts_hours_time_or_revisions() {
 fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
     let retention = [
         ("1.5", "write it as in 30m, 1h30m or 24h"),
-        ("1e9", "is no duration"),
-        ("soon", "is no duration"),
-        ("1d", "is no duration"),
+        ("1e9", "is not a duration"),
+        ("soon", "is not a duration"),
         ("-1", "is negative; write 0"),
         ("-1h", "is negative; write 0"),
         ("1ns", "is too short; keep at least 1s"),
@@ -220,7 +221,7 @@ fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
         ("99999999999999999999999", "is too long"),
     ];
     for (text, part) in retention {
-        let error = refused(&format!("--auto-compaction-retention={text}"));
+        let error = refused(&format!("{MANAGED} --auto-compaction-retention={text}"));
         let named = format!("--auto-compaction-retention \"{text}\" ");
         assert!(error.message.starts_with(&named), "{text}: {error}");
         assert!(error.message.contains(part), "{text}: {error}");
@@ -239,14 +240,9 @@ fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
             "--auto-compaction-mode \"Periodic\" is neither periodic nor revision",
         ),
         (
-            "--auto-compaction-mode=",
+            "--auto-compaction-mode revision --auto-compaction-retention x",
             1,
-            "neither periodic nor revision",
-        ),
-        (
-            "--auto-compaction-mode revision --auto-compaction-retention 1h",
-            1,
-            "\"1h\" is no number of revisions; with --auto-compaction-mode=revision write",
+            "\"x\" is not a number of revisions; with --auto-compaction-mode=revision write",
         ),
         (
             "--auto-compaction-mode revision --auto-compaction-retention -5",
@@ -271,7 +267,7 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
         ),
         ("--listen-peer-urls localhost:1", 1, "http://host:port"),
         (
-            "--host-whitelist http://a:1",
+            "--managed --listen-admin=127.0.0.1:1 --host-whitelist http://a:1",
             1,
             "write it without scheme and port",
         ),
@@ -396,7 +392,7 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
         (format!("{https} --cert-file c --key-file k --client-cert-auth"), "needs --trusted-ca-file"),
         ("--trusted-ca-file ca".to_owned(), "--trusted-ca-file without --cert-file"),
         ("--client-plaintext".to_owned(), "--client-plaintext without --cert-file"),
-        ("--peer-cert-file c --peer-key-file k --peer-trusted-ca-file ca".to_owned(), "--listen-peer-urls \"http://localhost:2380\" is plaintext"),
+        (format!("{MANAGED} --peer-cert-file c --peer-key-file k --peer-trusted-ca-file ca"), "--listen-peer-urls \"http://localhost:2380\" is plaintext"),
         (
             "--peer-cert-file c --peer-key-file k --listen-peer-urls https://127.0.0.1:1".to_owned(),
             "needs --peer-trusted-ca-file",
@@ -471,11 +467,10 @@ fn members_compare_their_states_by_any_of_etcds_switches() {
 fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
     for (line, part) in [
         ("--feature-gates=Fast=true", "names no gate"),
-        ("--feature-gates=PriorityRequest=true", "not served"),
         ("--enable-log-rotation", "needs a file"),
         (
-            r#"--enable-log-rotation --log-outputs=f --log-rotation-config-json={"size":1}"#,
-            "`maxsize`",
+            r#"--enable-log-rotation --log-outputs=f --log-rotation-config-json={"maxsize":"x"}"#,
+            "is not JSON of the form",
         ),
         (
             "--enable-distributed-tracing --distributed-tracing-sampling-rate=-1",
@@ -498,7 +493,7 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
             "cannot verify",
         ),
         ("--auth-token=jwt,sign-method=none", "choose EdDSA"),
-        ("--auth-token=jwt,sign-method=HS256,key=k", "priv-key="),
+        ("--auth-token=jwt,sign-method=HS256,key", "priv-key="),
         ("--listen-peer-urls=unix://a", "only --listen-client-urls"),
         (
             "--listen-client-http-urls=https://127.0.0.1:1",

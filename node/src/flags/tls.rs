@@ -115,7 +115,7 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
 /// many installations pass them regardless.
 pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
     let mut listened = raw.text("listen-peer-urls").split(',');
-    if !raw.is_set("listen-peer-urls")
+    if !raw.is_set("listen-peer-urls") && raw.text("managed") == "true"
         || raw.text(PEER.cert).is_empty() && raw.bool("peer-auto-tls").ok() != Some(true)
         || listened.any(|url| urls::is_secure(url.trim()))
     {
@@ -129,6 +129,42 @@ pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
          that port can act as a member; write https://"
             .to_owned(),
     );
+}
+
+/// The TLS 1.3 suites, which are always on.
+const TLS13_SUITES: &str = "TLS_AES_128_GCM_SHA256 TLS_AES_256_GCM_SHA384 \
+    TLS_CHACHA20_POLY1305_SHA256";
+/// The other suites that etcd knows. They lack forward secrecy or authenticated encryption.
+const WEAK_SUITES: &str = "TLS_RSA_WITH_RC4_128_SHA TLS_RSA_WITH_3DES_EDE_CBC_SHA \
+    TLS_RSA_WITH_AES_128_CBC_SHA TLS_RSA_WITH_AES_256_CBC_SHA TLS_RSA_WITH_AES_128_CBC_SHA256 \
+    TLS_RSA_WITH_AES_128_GCM_SHA256 TLS_RSA_WITH_AES_256_GCM_SHA384 \
+    TLS_ECDHE_ECDSA_WITH_RC4_128_SHA TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA \
+    TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256 \
+    TLS_ECDHE_RSA_WITH_RC4_128_SHA TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA \
+    TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA \
+    TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256";
+
+/// `--cipher-suites` permits suites and does not demand them, so the list is narrowed to ours.
+pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
+    let is_in = |list: &str, name: &str| list.split(' ').any(|it| it == name);
+    let (weak, mut suites): (Vec<_>, Vec<_>) =
+        (raw.list("cipher-suites").into_iter()).partition(|name| is_in(WEAK_SUITES, name));
+    if suites.is_empty() {
+        return Ok(());
+    }
+    suites.retain(|name| !is_in(TLS13_SUITES, name));
+    if suites.is_empty() {
+        // An empty list would permit every suite of TLS 1.2.
+        version(raw, "tls-min-version", Version::Tls12)?;
+        raw.set("tls-min-version", "TLS1.3");
+    }
+    raw.set("cipher-suites", &suites.join(","));
+    if !weak.is_empty() {
+        let weak = weak.join(", ");
+        raw.warnings
+            .push(format!("these --cipher-suites are not supported: {weak}"));
+    }
+    Ok(())
 }
 
 /// Refuses peer URLs whose scheme is not that of the peer port.
@@ -173,7 +209,7 @@ fn common(raw: &Raw) -> Result<Common, UsageError> {
             raw.text("tls-min-version")
         ));
     }
-    let names = list(raw.text("cipher-suites"));
+    let names = raw.list("cipher-suites");
     if !names.is_empty() && version_min == Version::Tls13 {
         return refuse(
             "--cipher-suites with --tls-min-version=TLS1.3: TLS 1.3 leaves no choice of suites; \
@@ -246,7 +282,7 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         (true, true) => Callers::Optional,
         (true, false) => Callers::Required,
     };
-    let names = list(raw.text("client-cert-allowed-hostname"));
+    let names = raw.list("client-cert-allowed-hostname");
     if !names.is_empty() {
         tls.allowed = Allowed::Names(names);
     }
@@ -290,7 +326,7 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
             );
         }
     };
-    let names = list(raw.text("peer-cert-allowed-hostname"));
+    let names = raw.list("peer-cert-allowed-hostname");
     tls.allowed = match (raw.text("peer-cert-allowed-cn"), names) {
         ("", names) if names.is_empty() => Allowed::Anyone,
         ("", names) => Allowed::Names(names),
@@ -412,14 +448,6 @@ fn is_given(raw: &Raw, flag: &str) -> bool {
 fn file(raw: &Raw, flag: &str) -> Option<PathBuf> {
     let text = raw.text(flag);
     (!text.is_empty()).then(|| PathBuf::from(text))
-}
-
-fn list(text: &str) -> Vec<String> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect()
 }
 
 fn refuse<T>(message: String) -> Result<T, UsageError> {

@@ -8,7 +8,14 @@ use std::path::PathBuf;
 
 /// Splits a comma-separated list and checks each URL; the result keeps order.
 pub(super) fn list(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
-    let urls: Vec<String> = text.split(',').map(|url| url.trim().to_owned()).collect();
+    let mut urls: Vec<String> = Vec::new();
+    for url in text.split(',').map(str::trim) {
+        let (scheme, rest) = url.split_at(url.find("://").unwrap_or(0));
+        let url = scheme.to_ascii_lowercase() + rest;
+        if url.ends_with(":0") || !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
     if urls.len() > URLS_MAX {
         return Err(UsageError::invalid(format!(
             "--{flag} names {} URLs; at most {URLS_MAX} are allowed",

@@ -17,7 +17,7 @@ impl Call<'_> {
         Some(self.client.service.handle.reader()?.compact_revision())
     }
 
-    /// The revision that was the newest when the second began that a moment is in, ms since 1970.
+    /// Returns the latest revision at a time, which is given in ms since 1970.
     pub async fn revision_at(self, unix_ms: u64) -> Result<Revision, Status> {
         let _room = self.enter(Request::RevisionAt).await?;
         let service = &self.client.service;

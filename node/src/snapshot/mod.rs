@@ -13,14 +13,14 @@ use crate::config::{InitialState, NodeConfig, Start};
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
 use quorate_kv::{Import, Revision, Store};
-use quorate_member::{HISTORY_DIR, LifecycleError, adopt_history, from_static_list};
+use quorate_member::{HISTORY_DIR, LifecycleError, WAL_DIR, adopt_history, from_static_list};
 use quorate_storage::DataDir;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
 use quorate_storage::revision_log::Options;
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// More than any cluster makes in years, and far from overflowing.
@@ -40,6 +40,31 @@ pub struct Summary {
     pub leases: usize,
     /// How many users exist then.
     pub users: usize,
+}
+
+/// A restored log, which is moved into `--wal-dir` when it is complete.
+struct WalScratch {
+    dir: PathBuf,
+    scratch: tempfile::TempDir,
+}
+
+impl WalScratch {
+    fn new(dir: PathBuf) -> Result<Self, Error> {
+        if dir.join(WAL_DIR).exists() {
+            return Err(Error::Occupied(dir.join(WAL_DIR)));
+        }
+        fs::create_dir_all(&dir)?;
+        let scratch = tempfile::TempDir::with_prefix_in("restoring-", &dir)?;
+        Ok(Self { dir, scratch })
+    }
+
+    fn finish(self, data_dir: &Path) -> io::Result<()> {
+        fs::rename(self.scratch.path().join(WAL_DIR), self.dir.join(WAL_DIR))?;
+        File::open(&self.dir)?.sync_all()?;
+        RealDisk::new(data_dir)
+            .with_outlier(WAL_DIR, &self.dir)?
+            .link_outlier()
+    }
 }
 
 /// A snapshot file whose checksum has been looked at.
@@ -134,9 +159,19 @@ impl Snapshot {
         fs::create_dir_all(parent)?;
         let scratch = tempfile::TempDir::with_prefix_in("restoring-", parent)?;
         let made = scratch.path().join("data");
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(&made));
+        let wal = crate::data_dir::separate_wal_dir(member);
+        if let Some(inside) = wal.as_ref().filter(|dir| dir.starts_with(&target)) {
+            let why = format!("--wal-dir {inside:?} is inside the data directory; leave it out");
+            return Err(io::Error::other(why).into());
+        }
+        let wal = wal.map(WalScratch::new).transpose()?;
+        let disk: Arc<dyn Disk> = Arc::new(match &wal {
+            Some(wal) => RealDisk::new(&made).with_outlier(WAL_DIR, wal.scratch.path())?,
+            None => RealDisk::new(&made),
+        });
         let (mut dir, store, summary) = self.unpack(&disk)?;
         adopt_history(&disk, &mut dir, store, &new, bump.min(BUMP_MAX))?;
+        wal.map(|wal| wal.finish(&made)).transpose()?;
         fs::rename(made, &target).map_err(|source| Error::Rename(target.clone(), source))?;
         File::open(parent)?.sync_all()?;
         Ok(summary)

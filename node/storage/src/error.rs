@@ -66,16 +66,6 @@ pub enum Error {
         /// The process ID recorded in the lock file, or `None` if it cannot be read.
         holder: Option<u32>,
     },
-    /// Others may read or write the directory.
-    #[error(
-        "data directory {path:?} has mode {mode:04o}; others than its owner must have no access. Run: chmod 700 {path:?}. Nothing was changed"
-    )]
-    TooOpen {
-        /// The data directory whose permissions are too broad.
-        path: String,
-        /// The directory's current permission bits, such as `0o755`.
-        mode: u32,
-    },
     /// The directory holds data, but not of this program, or of a version it cannot read.
     #[error("data directory {path:?} {found}. {remedy} Nothing was changed")]
     Foreign {
@@ -222,10 +212,7 @@ impl Error {
     pub fn is_refusal(&self) -> bool {
         matches!(
             self,
-            Self::Locked { .. }
-                | Self::TooOpen { .. }
-                | Self::Foreign { .. }
-                | Self::LostPromise { .. }
+            Self::Locked { .. } | Self::Foreign { .. } | Self::LostPromise { .. }
         )
     }
 }

@@ -20,7 +20,6 @@ use std::sync::Arc;
 const IDENTITY_FILE: &str = "identity";
 /// The names of the two copies of the identity file.
 pub const FILES: [&str; 2] = [IDENTITY_FILE, "identity.copy"];
-const MODE_BITS_FORBIDDEN: u32 = 0o077;
 /// Directory names that tell an etcd data directory.
 const ETCD_DIR: &str = "member";
 /// Directories of ours that only exist beside an identity.
@@ -181,8 +180,8 @@ impl DataDir {
     /// the message that a second process gets.
     ///
     /// # Errors
-    /// A refusal, before anything was changed: [`Error::Locked`], [`Error::TooOpen`],
-    /// [`Error::Foreign`], [`Error::LostPromise`]. [`Error::Io`] from the device.
+    /// A refusal, before anything was changed: [`Error::Locked`], [`Error::Foreign`],
+    /// [`Error::LostPromise`]. [`Error::Io`] from the device.
     pub fn open(
         disk: Arc<dyn Disk>,
         rng: &mut dyn Rng,
@@ -210,10 +209,6 @@ impl DataDir {
                     });
                 }
                 listed => listed.map(drop).context("list", root)?,
-            }
-            let mode = disk.mode("").context("look at", root)?;
-            if mode & MODE_BITS_FORBIDDEN != 0 {
-                return Err(Error::TooOpen { path: root(), mode });
             }
         } else {
             disk.create_dir("").context("create", root)?;
@@ -686,16 +681,6 @@ mod tests {
             "{refused}"
         );
         assert!(refused.to_string().contains("process 4242"), "{refused}");
-    }
-
-    #[test]
-    fn a_directory_that_others_may_enter_is_refused() {
-        use std::os::unix::fs::PermissionsExt;
-        let root = tempfile::tempdir().unwrap();
-        std::fs::set_permissions(root.path(), std::fs::Permissions::from_mode(0o750)).unwrap();
-        let refused = open(root.path()).err().unwrap();
-        assert!(refused.to_string().contains("mode 0750"), "{refused}");
-        assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -39,7 +39,10 @@ pub struct PeerTls {
     #[schemars(length(max = 253))]
     pub ca_secret_name: Option<String>,
     /// Validity of each certificate. Certificates are renewed after two thirds of it.
-    #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
+    #[schemars(
+        length(max = 32),
+        regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
+    )]
     pub duration: String,
 }
 
@@ -75,7 +78,10 @@ pub struct ClientTls {
     #[schemars(length(max = 253))]
     pub ca_secret_name: Option<String>,
     /// Validity of each certificate. Certificates are renewed after two thirds of it.
-    #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
+    #[schemars(
+        length(max = 32),
+        regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
+    )]
     pub duration: String,
     /// Whether clients need a certificate: `Required`, `Optional` or `None`.
     pub client_auth: ClientAuth,

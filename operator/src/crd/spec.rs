@@ -374,7 +374,10 @@ pub struct RepairSpec {
     #[schemars(range(min = 2, max = 100))]
     pub crash_loop_threshold: i32,
     /// How long a new member may take to catch up. After that it is removed and added again.
-    #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
+    #[schemars(
+        length(max = 32),
+        regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
+    )]
     pub learner_deadline: String,
     /// Deprecated and ignored. A member repairs damaged data from the other members.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -408,7 +411,10 @@ pub enum RepairAction {
 #[serde(rename_all = "camelCase", default)]
 pub struct RecoverySpec {
     /// How long the quorum must have been lost before a recovery is started.
-    #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
+    #[schemars(
+        length(max = 32),
+        regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
+    )]
     pub min_outage: String,
 }
 

@@ -128,7 +128,10 @@ pub struct UpdateSpec {
     #[schemars(range(min = 0, max = 3600))]
     pub min_ready_seconds: i32,
     /// How long a restarted member may take to be ready before the update is reported as stalled.
-    #[schemars(length(max = 32), regex(pattern = r"^([0-9]+h)?([0-9]+m)?([0-9]+s)?$"))]
+    #[schemars(
+        length(max = 32),
+        regex(pattern = r"^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$")
+    )]
     pub progress_deadline: String,
     /// Who restarts outdated pods: the operator, one at a time and the leader last
     /// (`RollingLeaderLast`), or you, by deleting them (`Manual`).

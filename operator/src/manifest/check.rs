@@ -2,6 +2,7 @@
 //!
 //! What the schema cannot say without patterns and rules is checked by `validate`.
 
+use quorate_api::text::excerpt;
 use serde_json::{Map, Value, json};
 use serde_saphyr::Location;
 
@@ -28,16 +29,6 @@ pub(super) fn check(document: &Tree, schema: &Value) -> Result<(), Wrong> {
         fields.insert("metadata".to_owned(), metadata());
         for name in ["apiVersion", "kind"] {
             fields.insert(name.to_owned(), json!({ "type": "string" }));
-        }
-        if document.field("status").is_some() {
-            let location = document
-                .field("status")
-                .map_or(document.location, |tree| tree.location);
-            return Err(wrong(
-                location,
-                "status",
-                "is written by the operator; remove it",
-            ));
         }
         fields.remove("status");
     }
@@ -84,7 +75,7 @@ fn value(tree: &Tree, schema: &Value, path: &str) -> Result<(), Wrong> {
                 return Err(wrong(
                     tree.location,
                     path,
-                    format!("{number} is no whole number"),
+                    format!("{number} is not a whole number"),
                 ));
             }
             range(tree, number.as_f64().unwrap_or(f64::NAN), schema, path)
@@ -105,23 +96,21 @@ fn mismatch(node: &Node, expected: &str) -> String {
         _ => "text is wanted here",
     };
     match node {
-        Node::Number(number) if expected == "string" => {
-            format!("{number} is a number; put it in quotes: \"{number}\"")
+        // The value is not quoted, because YAML has already turned `n` into false and 1.10 into
+        // 1.1.
+        Node::Number(_) if expected == "string" => {
+            "YAML reads this value as a number; put it in quotes".to_owned()
         }
-        Node::Bool(value) if expected == "string" => {
-            format!("{value} is a truth value; put it in quotes: \"{value}\"")
+        Node::Bool(_) if expected == "string" => {
+            "YAML reads this value as a boolean; put it in quotes".to_owned()
         }
         Node::Number(number) => format!("{number} is a number; {wanted}"),
-        Node::Bool(value) => format!("{value} is a truth value; {wanted}"),
-        Node::Text(text) => format!("`{}` is text; {wanted}", shortened(text)),
+        Node::Bool(value) => format!("{value} is a boolean; {wanted}"),
+        Node::Text(text) => format!("`{}` is text; {wanted}", excerpt(text)),
         Node::List(_) => format!("this is a list; {wanted}"),
         Node::Fields(_) => format!("these are fields; {wanted}"),
         Node::Null => wanted.to_owned(),
     }
-}
-
-fn shortened(text: &str) -> String {
-    text.chars().take(60).collect()
 }
 
 fn object(
@@ -141,13 +130,13 @@ fn object(
     let free = schema.get("additionalProperties");
     let keeps_unknown = schema.contains_key("x-kubernetes-preserve-unknown-fields");
     for (key, location, field) in fields {
-        let path = below(key);
+        let path = below(&excerpt(key));
         if let Some(schema) = known.and_then(|known| known.get(key)) {
             value(field, schema, &path)?;
         } else if let Some(schema) = free {
             value(field, schema, &path)?;
         } else if let Some(known) = known.filter(|_| !keeps_unknown) {
-            let problem = match nearest(key, known.keys()) {
+            let problem = match nearest(&excerpt(key), known.keys()) {
                 Some(name) => format!("is not a field; did you mean `{name}`?"),
                 None => format!("is not a field; known here: {}", names(known)),
             };
@@ -211,7 +200,7 @@ fn string(tree: &Tree, text: &str, schema: &Map<String, Value>, path: &str) -> R
         let names: Vec<&str> = choices.iter().filter_map(Value::as_str).collect();
         if !names.contains(&text) {
             let names = names.join(", ");
-            let problem = format!("`{}` is not known; write one of {names}", shortened(text));
+            let problem = format!("`{}` is not known; write one of {names}", excerpt(text));
             return Err(wrong(tree.location, path, problem));
         }
     }

@@ -7,10 +7,12 @@
 mod check;
 mod tree;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use k8s_openapi::api::core::v1::Secret;
+use quorate_api::text::excerpt;
+use quorate_api::yaml;
 use serde_saphyr::Location;
 
 use crate::crd::{API_VERSION, AuthSpec, KIND, KvCluster, schema};
@@ -22,6 +24,15 @@ use crate::validate::{SettingsCheck, validate};
 
 /// The largest manifest, in bytes: what an object may be on Kubernetes, with room for comments.
 pub const MANIFEST_BYTES_MAX: usize = 1 << 20;
+
+const SERVER_METADATA: [&str; 6] = [
+    "managedFields",
+    "ownerReferences",
+    "selfLink",
+    "generateName",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManifestError {
@@ -93,17 +104,29 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
         let problem = format!("has {bytes} bytes; a manifest may have {MANIFEST_BYTES_MAX}");
         return Err(ManifestError::whole(file, problem));
     }
-    let documents: Vec<Tree> = serde_saphyr::from_multiple(text).map_err(|error| {
-        let problem = error.without_snippet().to_string();
+    let documents = documents(text).map_err(|error| {
+        let problem = yaml::explain(&error, text);
         match error.location() {
             Some(location) => ManifestError::at(file, location, "", problem),
             None => ManifestError::whole(file, problem),
         }
     })?;
-    let document = only_cluster(file, documents)?;
+    let with_hint = |mut error: ManifestError| {
+        if let Some(hint) = yaml::hint(text, error.line) {
+            error.problem = format!("{}. Note that {hint}", error.problem);
+        }
+        error
+    };
+    let document = only_cluster(file, documents).map_err(with_hint)?;
     let schema = schema().map_err(|error| ManifestError::whole(file, error.to_string()))?;
-    check(&document, &schema)
-        .map_err(|wrong| ManifestError::at(file, wrong.location, &wrong.path, wrong.problem))?;
+    check(&document, &schema).map_err(|wrong| {
+        with_hint(ManifestError::at(
+            file,
+            wrong.location,
+            &wrong.path,
+            wrong.problem,
+        ))
+    })?;
     let location = document.location;
     serde_json::from_value(document.into_json())
         .map_err(|error| ManifestError::at(file, location, "", error.to_string()))
@@ -111,8 +134,7 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
 
 /// Those Secrets of a manifest that `spec.auth` of its cluster names. An error quotes no value.
 pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secret>, String> {
-    let documents: Vec<Tree> =
-        serde_saphyr::from_multiple(text).map_err(|_| "The manifest is not YAML.")?;
+    let documents = documents(text).map_err(|_| "The manifest is not YAML.")?;
     let mut secrets = BTreeMap::new();
     for document in documents {
         let metadata = |field| document.field("metadata")?.field(field)?.text();
@@ -140,10 +162,33 @@ pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secre
     Ok(secrets)
 }
 
+/// Returns the objects in a file. The output of `kubectl get` is read like the manifests that it
+/// came from: a list stands for its items, and the fields that the server writes are dropped.
+fn documents(text: &str) -> Result<Vec<Tree>, serde_saphyr::Error> {
+    let mut objects = Vec::new();
+    for mut document in serde_saphyr::from_multiple::<Tree>(text)? {
+        let kind = document.field("kind").and_then(Tree::text);
+        if !kind.is_some_and(|kind| kind.ends_with("List")) {
+            objects.push(document);
+        } else if let Some(Node::List(items)) = document.remove("items").map(|it| it.node) {
+            objects.extend(items);
+        }
+    }
+    for object in &mut objects {
+        object.remove("status");
+        if let Some(metadata) = object.field_mut("metadata") {
+            for name in SERVER_METADATA {
+                metadata.remove(name);
+            }
+        }
+    }
+    Ok(objects)
+}
+
 /// The one document that is a `KvCluster`; documents of other kinds are left to others.
 fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError> {
     let mut cluster: Option<Tree> = None;
-    let mut others = Vec::new();
+    let mut others = BTreeSet::new();
     for document in documents {
         if document.node == Node::Null {
             continue;
@@ -155,12 +200,15 @@ fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError>
             return Err(ManifestError::at(file, document.location, "kind", problem));
         };
         if kind != KIND {
-            others.push(kind);
+            others.insert(excerpt(&kind).into_owned());
             continue;
         }
         if version.as_deref() != Some(API_VERSION) {
             let problem = match version {
-                Some(version) => format!("`{version}` is not known; write `{API_VERSION}`"),
+                Some(version) => format!(
+                    "`{}` is not known; write `{API_VERSION}`",
+                    excerpt(&version)
+                ),
                 None => format!("is missing; write `apiVersion: {API_VERSION}`"),
             };
             let at = document
@@ -180,7 +228,10 @@ fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError>
     cluster.ok_or_else(|| {
         let found = match others.is_empty() {
             true => "is empty".to_owned(),
-            false => format!("contains {}", others.join(", ")),
+            false => format!(
+                "contains {}",
+                Vec::from_iter(others.into_iter().take(10)).join(", ")
+            ),
         };
         ManifestError::whole(
             file,

@@ -37,6 +37,22 @@ impl Tree {
         }
     }
 
+    pub fn field_mut(&mut self, name: &str) -> Option<&mut Tree> {
+        let Node::Fields(fields) = &mut self.node else {
+            return None;
+        };
+        let field = fields.iter_mut().find(|(key, _, _)| key == name);
+        field.map(|(_, _, value)| value)
+    }
+
+    pub fn remove(&mut self, name: &str) -> Option<Tree> {
+        let Node::Fields(fields) = &mut self.node else {
+            return None;
+        };
+        let index = fields.iter().position(|(key, _, _)| key == name)?;
+        Some(fields.remove(index).2)
+    }
+
     pub fn text(&self) -> Option<&str> {
         match &self.node {
             Node::Text(text) => Some(text),

@@ -321,7 +321,7 @@ fn texts(schema: &Value, path: &str) -> [&'static str; 2] {
         return *texts;
     }
     match schema["pattern"].as_str() {
-        Some(duration) if duration.starts_with("^([0-9]+h)") => return ["1h", "2h"],
+        Some(duration) if duration.contains("[smhdw]") => return ["1h", "2h"],
         Some(path) if path.starts_with("^(/") => return ["/a", "/b"],
         _ => {}
     }

@@ -96,7 +96,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec:\n  version: 0.3",
-            "spec.version: 0.3 is a number; put it in quotes",
+            "spec.version: YAML reads this value as a number; put it in quotes",
         ),
         (
             "spec: {version: latest}",
@@ -247,10 +247,9 @@ fn manifest_errors_name_the_place_and_the_remedy() {
             "spec: {bootstrap: {}}",
             "spec.bootstrap: exactly one of new, adopt is needed",
         ),
-        ("spec: {replicas: 1, replicas: 2}", "replicas"),
         (
-            "status: {}\nspec: {}",
-            "status: is written by the operator; remove it",
+            "spec: {replicas: 1, replicas: 2}",
+            "the key \"replicas\" appears twice",
         ),
         ("spec: [1]", "spec: this is a list; fields are wanted here"),
         ("spec: {", "a.yaml:"),

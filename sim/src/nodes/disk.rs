@@ -84,10 +84,6 @@ impl Disk for Device {
         self.machine.disk.exists(path)
     }
 
-    fn mode(&self, path: &str) -> io::Result<u32> {
-        self.machine.disk.mode(path)
-    }
-
     fn space(&self) -> io::Result<Space> {
         self.machine.disk.space()
     }

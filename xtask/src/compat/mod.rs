@@ -14,6 +14,7 @@ mod player;
 mod probes;
 mod rest;
 mod script;
+mod startup;
 
 use anyhow::{Context, Result, bail};
 use player::Player;
@@ -106,6 +107,10 @@ fn compare(
     }
     if "auth-matrix".contains(filter) {
         commands += probes::auth([etcd, quorate], dir, BASE_PORT)?;
+    }
+    // Every flag by itself takes minutes, so those cases run only when they are named.
+    if "startup".contains(filter) || filter == "startup-flags" {
+        commands += startup::run(etcdctl, [etcd, quorate], dir, filter == "startup-flags")?;
     }
     // It takes two minutes, so it runs only when it is named.
     if filter == "go-client" {

@@ -177,8 +177,6 @@ pub trait Disk: Send + Sync {
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &str) -> io::Result<bool>;
-    /// Permission bits of a file or directory (`0o700`).
-    fn mode(&self, path: &str) -> io::Result<u32>;
     /// Returns the capacity and free space of the volume that holds the root directory.
     fn space(&self) -> io::Result<Space>;
     /// How a path of this disk is called in messages for people.

@@ -12,7 +12,7 @@ use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -139,17 +139,6 @@ impl RealDisk {
         }
     }
 
-    /// Keeps others out of a root that holds nothing yet, as `mkdir` or a new volume leave it.
-    pub fn close_if_empty(&self) {
-        let is_empty = |names: Vec<String>| names.iter().all(|name| name == "lost+found");
-        // Not `/tmp` or the like, which everybody shares.
-        let is_open = |mode| mode & 0o007 != 0 && mode & 0o1000 == 0;
-        if self.list("").is_ok_and(is_empty) && self.mode("").is_ok_and(is_open) {
-            // Who opens it says what to do if this fails.
-            let _ = std::fs::set_permissions(&self.root, PermissionsExt::from_mode(DIR_MODE));
-        }
-    }
-
     /// The same tree, whose directory `name` lies below `parent`.
     ///
     /// # Errors
@@ -262,10 +251,6 @@ impl Disk for RealDisk {
 
     fn exists(&self, path: &str) -> io::Result<bool> {
         self.path(path).try_exists()
-    }
-
-    fn mode(&self, path: &str) -> io::Result<u32> {
-        Ok(std::fs::metadata(self.path(path))?.permissions().mode() & 0o7777)
     }
 
     fn space(&self) -> io::Result<Space> {
@@ -395,6 +380,7 @@ pub fn notify_supervisor() -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::env::read_full;
+    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn a_file_is_written_and_read_by_position() {
@@ -409,7 +395,10 @@ mod tests {
         let mut buf = [1; 8];
         assert_eq!(read_full(&*file, &mut buf, 9_996).unwrap(), 7);
         assert_eq!(&buf[..7], b"\0\0hello");
-        assert_eq!(disk.mode("a").unwrap(), 0o600);
+        assert_eq!(
+            disk.path("a").metadata().unwrap().permissions().mode() & 0o777,
+            0o600
+        );
         let again = disk.open("a", OpenMode::CreateNew).err().unwrap();
         assert_eq!(again.kind(), io::ErrorKind::AlreadyExists);
     }
@@ -433,7 +422,10 @@ mod tests {
         disk.create_dir("").unwrap();
         disk.create_dir("wal").unwrap();
         disk.create_dir("wal").unwrap();
-        assert_eq!(disk.mode("wal").unwrap(), 0o700);
+        assert_eq!(
+            disk.path("wal").metadata().unwrap().permissions().mode() & 0o777,
+            0o700
+        );
         assert_eq!(disk.list("").unwrap(), ["wal"]);
         assert!(disk.create_dir("missing/child").is_err());
     }

@@ -33,6 +33,11 @@ impl Refusals {
         }
     }
 
+    fn peers(&self) -> String {
+        let ids = self.by_peer.keys().map(|id| MemberId(*id).to_string());
+        Vec::from_iter(ids).join(",")
+    }
+
     pub const fn verdict(&self) -> Verdict {
         self.verdict
     }
@@ -60,7 +65,7 @@ impl Core {
         };
         self.connected.remove(&by);
         if self.refusals.by_peer.insert(by, said) != Some(said) {
-            tracing::warn!(by = %MemberId(by), ?said, "a peer refuses this member");
+            tracing::warn!(by = %MemberId(by), reason = %why, "a peer refuses this member");
         }
         self.weigh_refusals();
     }
@@ -93,7 +98,7 @@ impl Core {
         match verdict {
             Verdict::TakePart => tracing::info!("this member takes part again"),
             Verdict::StayOut => tracing::error!(
-                refusals = ?self.refusals.by_peer,
+                refused_by = %self.refusals.peers(),
                 "another voter knows another data directory under the ID of this member. It takes no \
                  part until a majority of the other voters has accepted or refused this one: start \
                  those that are down. If its disk was wiped, remove this member and add a new one"
@@ -104,7 +109,7 @@ impl Core {
                 self.removed = true;
             }
             Verdict::Stale => tracing::error!(
-                refusals = ?self.refusals.by_peer,
+                refused_by = %self.refusals.peers(),
                 "the other voters know a later start, or another data directory, of this member"
             ),
         }

@@ -84,10 +84,6 @@ impl Disk for TimedDisk {
         self.disk.exists(path)
     }
 
-    fn mode(&self, path: &str) -> io::Result<u32> {
-        self.disk.mode(path)
-    }
-
     fn space(&self) -> io::Result<Space> {
         self.disk.space()
     }

@@ -6,6 +6,7 @@ use quorate_base::caller::Caller;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::PeerStart;
 use quorate_raft::{Envelope, LogIndex, Term};
+use std::fmt;
 use std::sync::Arc;
 
 /// The reason why a peer connection was rejected during the initial handshake.
@@ -36,6 +37,24 @@ pub enum HelloRefusal {
     Busy,
     /// The two belong to different lives of the cluster: a lost quorum was recovered by hand.
     OtherEpoch,
+}
+
+impl fmt::Display for HelloRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OtherCluster => "the two members belong to different clusters",
+            Self::OtherMember => "another member than the expected one is at that URL",
+            Self::Stale(_) => "the data directory is an older copy",
+            Self::OtherDirectory => "the member ID belongs to another data directory",
+            Self::Unconfirmed => "the member's identity could not be confirmed at its peer URL",
+            Self::Removed => "the member was removed from the cluster",
+            Self::NotReady => "it has not joined a cluster yet, or is stopping",
+            Self::Version => "the two members have no peer protocol version in common",
+            Self::FeatureLevel(_) => "the cluster's feature level is not supported",
+            Self::Busy => "it is busy with a snapshot, or cannot write to its disk",
+            Self::OtherEpoch => "one of the two members is from before a quorum recovery",
+        })
+    }
 }
 
 /// Why forwarded proposals were not proposed. None of them was, so each may be tried again.

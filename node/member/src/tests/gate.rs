@@ -108,10 +108,6 @@ impl Disk for GatedDisk {
         self.disk.exists(path)
     }
 
-    fn mode(&self, path: &str) -> io::Result<u32> {
-        self.disk.mode(path)
-    }
-
     fn space(&self) -> io::Result<Space> {
         let is_full = self.gate.is_full.load(Ordering::Relaxed);
         Ok(Space {

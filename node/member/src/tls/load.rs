@@ -5,15 +5,16 @@
 use super::settings::{Callers, Own, PortName, PortTls, Version};
 use super::verify::{CalleeVerifier, CallerVerifier};
 use quorate_api::tls::client::any_certificate;
-use quorate_api::tls::{Certificate, FileError, bundle_hash, certificate, files, provider, reason};
+use quorate_api::tls::{
+    Certificate, FileError, Trust, bundle_hash, certificate, files, provider, reason,
+};
 use quorate_base::env::Clock;
 use rustls::client::Resumption;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion, version};
@@ -75,13 +76,6 @@ impl TimeProvider for DoorTime {
     }
 }
 
-struct Trust {
-    roots: Arc<RootCertStore>,
-    certificates: Vec<CertificateDer<'static>>,
-    hash: String,
-    revoked: Vec<CertificateRevocationListDer<'static>>,
-}
-
 pub(super) fn load(
     port: PortName,
     settings: &PortTls,
@@ -113,7 +107,7 @@ pub(super) fn load(
     let trust = trust.transpose()?;
     doubt_validity(&leaf, source, &**clock, &mut doubts);
 
-    let verifier = caller_verifier(port, settings, trust.as_ref(), &crypto)?;
+    let verifier = caller_verifier(port, settings, trust.as_ref())?;
     if let (PortName::Peer, Some(verifier)) = (port, &verifier) {
         // Peers trust whom we trust: a leaf that we would refuse, they will refuse.
         if let Err(error) = verifier.verify_client_cert(&leaf_der, &pair.cert[1..], time.now()) {
@@ -125,7 +119,7 @@ pub(super) fn load(
         }
     }
     let callees = match (port, &trust, &settings.own) {
-        (PortName::Peer, Some(trust), _) => Some(callee_verifier(settings, trust, &crypto)?),
+        (PortName::Peer, Some(trust), _) => Some(callee_verifier(settings, trust)),
         (PortName::Peer, None, Own::SelfSigned { .. }) => Some(any_certificate()),
         (PortName::Peer | PortName::Client | PortName::Admin, ..) => None,
     };
@@ -136,8 +130,10 @@ pub(super) fn load(
         server: Arc::new(server),
         client,
         leaf,
-        roots: trust.as_ref().map(|trust| Arc::clone(&trust.roots)),
-        bundle_hash: trust.map(|trust| trust.hash).unwrap_or_default(),
+        roots: trust.as_ref().map(|trust| Arc::clone(trust.roots())),
+        bundle_hash: trust
+            .map(|it| bundle_hash(it.certificates()))
+            .unwrap_or_default(),
         doubts,
     })
 }
@@ -216,20 +212,15 @@ fn parse(der: &CertificateDer<'_>, path: &Path) -> Result<Certificate, FileError
     })
 }
 
-fn trust(ca: &Path, settings: &PortTls) -> Result<Trust, FileError> {
+fn trust(ca: &Path, settings: &PortTls) -> Result<Arc<Trust>, FileError> {
     let name = shown(ca);
-    let certificates = files::certificates(&name, &files::read(ca)?)?;
-    let roots = files::roots(&name, &certificates)?;
-    let revoked = match &settings.crl_file {
-        None => Vec::new(),
-        Some(path) => files::revocation_lists(&shown(path), &files::read(path)?)?,
-    };
-    Ok(Trust {
-        roots: Arc::new(roots),
-        hash: bundle_hash(&certificates),
-        certificates,
-        revoked,
-    })
+    let mut trust = Trust::new(&name, files::certificates(&name, &files::read(ca)?)?)?;
+    if let Some(path) = &settings.crl_file {
+        for list in files::revocation_lists(&shown(path), &files::read(path)?)? {
+            trust.revoke(&shown(path), &list)?;
+        }
+    }
+    Ok(Arc::new(trust))
 }
 
 /// A certificate out of its time is taken all the same: whoever renews it needs no restart then,
@@ -255,8 +246,7 @@ fn doubt_validity(leaf: &Certificate, path: &Path, clock: &dyn Clock, doubts: &m
 fn caller_verifier(
     port: PortName,
     settings: &PortTls,
-    trust: Option<&Trust>,
-    crypto: &Arc<CryptoProvider>,
+    trust: Option<&Arc<Trust>>,
 ) -> Result<Option<Arc<dyn ClientCertVerifier>>, LoadError> {
     let optional = match settings.callers {
         Callers::NotAsked => return Ok(None),
@@ -266,20 +256,10 @@ fn caller_verifier(
     let trust = trust.ok_or_else(|| {
         LoadError::Settings("callers must show certificates, but no trusted CA is given".to_owned())
     })?;
-    let roots = Arc::clone(&trust.roots);
-    let mut builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(crypto))
-        .with_crls(trust.revoked.iter().cloned())
-        .allow_unknown_revocation_status()
-        .only_check_end_entity_revocation();
-    if optional {
-        builder = builder.allow_unauthenticated();
-    }
-    let genuine = builder
-        .build()
-        .map_err(|error| LoadError::Settings(error.to_string()))?;
     Ok(Some(Arc::new(CallerVerifier {
-        genuine,
-        trusted: trust.certificates.clone(),
+        trust: Arc::clone(trust),
+        hints: trust.roots().subjects(),
+        is_required: !optional,
         allowed: settings.allowed.clone(),
         // Members dial with the certificate that they answer with, unless they were given two.
         must_serve: port == PortName::Peer && settings.dial_with.is_none(),
@@ -318,22 +298,11 @@ fn server_config(
     Ok(config)
 }
 
-fn callee_verifier(
-    settings: &PortTls,
-    trust: &Trust,
-    crypto: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ServerCertVerifier>, LoadError> {
-    let roots = Arc::clone(&trust.roots);
-    let genuine = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(crypto))
-        .with_crls(trust.revoked.iter().cloned())
-        .allow_unknown_revocation_status()
-        .only_check_end_entity_revocation()
-        .build()
-        .map_err(|error| LoadError::Settings(error.to_string()))?;
-    Ok(Arc::new(CalleeVerifier {
-        genuine,
+fn callee_verifier(settings: &PortTls, trust: &Arc<Trust>) -> Arc<dyn ServerCertVerifier> {
+    Arc::new(CalleeVerifier {
+        trust: Arc::clone(trust),
         allowed: settings.allowed.clone(),
-    }))
+    })
 }
 
 fn client_config(

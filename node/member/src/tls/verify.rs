@@ -1,11 +1,12 @@
 //! Verifiers that also ask whether the bearer of a genuine certificate is allowed here.
 //!
-//! Genuineness (signature, validity, revocation, name) is for rustls; only when it has said yes is
+//! Genuineness (signature, validity, revocation, name) is for `Trust`; only when it has said yes is
 //! the rule of the port asked. Must not know: ports, files.
 
 use super::settings::Allowed;
-use quorate_api::tls::Certificate;
 use quorate_api::tls::reason::NotAllowed;
+use quorate_api::tls::{Certificate, Trust};
+use quorate_api::verify_handshake_signatures;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -17,11 +18,6 @@ use std::sync::Arc;
 fn refuse(why: String) -> Error {
     let other = OtherError(Arc::new(NotAllowed(why)));
     Error::InvalidCertificate(CertificateError::Other(other))
-}
-
-/// The type of this error is private to the library behind rustls.
-fn is_authority(error: &Error) -> bool {
-    error.to_string().contains("CaUsedAsEndEntity")
 }
 
 impl Allowed {
@@ -49,41 +45,13 @@ impl Allowed {
     }
 }
 
-macro_rules! signatures_are_for_rustls {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            self.genuine
-                .verify_tls12_signature(message, certificate, signed)
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            self.genuine
-                .verify_tls13_signature(message, certificate, signed)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.genuine.supported_verify_schemes()
-        }
-    };
-}
-
 /// Checks whoever dials us.
 #[derive(Debug)]
 pub(super) struct CallerVerifier {
-    pub(super) genuine: Arc<dyn ClientCertVerifier>,
-    /// Who shows one of the trusted certificates itself needs no chain. `openssl req -x509` makes
-    /// such a one, and calls it an authority.
-    pub(super) trusted: Vec<CertificateDer<'static>>,
+    pub(super) trust: Arc<Trust>,
+    /// The names of the trusted CAs, by which a client chooses its certificate.
+    pub(super) hints: Vec<DistinguishedName>,
+    pub(super) is_required: bool,
     pub(super) allowed: Allowed,
     /// Only certificates that are good for a server, too, are accepted: where one authority signs
     /// for everybody, this keeps its clients out.
@@ -91,16 +59,12 @@ pub(super) struct CallerVerifier {
 }
 
 impl ClientCertVerifier for CallerVerifier {
-    fn offer_client_auth(&self) -> bool {
-        self.genuine.offer_client_auth()
-    }
-
     fn client_auth_mandatory(&self) -> bool {
-        self.genuine.client_auth_mandatory()
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.genuine.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -109,18 +73,7 @@ impl ClientCertVerifier for CallerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self
-            .genuine
-            .verify_client_cert(end_entity, intermediates, now);
-        let verified = match verified {
-            Err(error) if is_authority(&error) && self.trusted.contains(end_entity) => {
-                let shown = Certificate::parse(end_entity).map_err(refuse)?;
-                let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-                let is_valid = (shown.not_before_s..=shown.not_after_s).contains(&now_s);
-                is_valid.then(ClientCertVerified::assertion).ok_or(error)?
-            }
-            other => other?,
-        };
+        self.trust.verify_client(end_entity, intermediates, now)?;
         if self.must_serve
             && !Certificate::parse(end_entity)
                 .map_err(refuse)?
@@ -134,16 +87,16 @@ impl ClientCertVerifier for CallerVerifier {
             ));
         }
         self.allowed.check(end_entity)?;
-        Ok(verified)
+        Ok(ClientCertVerified::assertion())
     }
 
-    signatures_are_for_rustls!();
+    verify_handshake_signatures!();
 }
 
 /// Checks whomever we dial.
 #[derive(Debug)]
 pub(super) struct CalleeVerifier {
-    pub(super) genuine: Arc<dyn ServerCertVerifier>,
+    pub(super) trust: Arc<Trust>,
     pub(super) allowed: Allowed,
 }
 
@@ -156,7 +109,7 @@ impl ServerCertVerifier for CalleeVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self.genuine.verify_server_cert(
+        let verified = self.trust.verify_server_cert(
             end_entity,
             intermediates,
             server_name,
@@ -167,5 +120,5 @@ impl ServerCertVerifier for CalleeVerifier {
         Ok(verified)
     }
 
-    signatures_are_for_rustls!();
+    verify_handshake_signatures!();
 }

@@ -68,7 +68,7 @@ pub enum ConnectError {
     #[error("no Quorate peer answers there: {0}")]
     Protocol(String),
     /// The peer rejected this member's [`Hello`].
-    #[error("refused by the peer: {0:?}")]
+    #[error("refused by the peer: {0}")]
     Refused(HelloRefusal),
     /// The peer does not support the feature level of the cluster.
     #[error(
@@ -90,7 +90,7 @@ pub enum ConnectError {
     )]
     TooOld(FeatureLevel),
     /// We say no to the peer that answered.
-    #[error("the peer is refused: {0:?}")]
+    #[error("the peer is refused: {0}")]
     RefusedHere(HelloRefusal),
 }
 

@@ -58,7 +58,7 @@ enum Closed {
     Io(#[from] io::Error),
     #[error("TLS: {0}")]
     Tls(HandshakeFailure),
-    #[error("refused: {0:?}")]
+    #[error("refused: {0}")]
     Refused(HelloRefusal),
     #[error("a message names member {found:x} as its sender, the connection is of {expected:x}")]
     Impostor { found: u64, expected: u64 },

@@ -6,7 +6,7 @@
 //! With TLS everything goes through the backlog: the link's own thread encrypts.
 //! Assumes that a chunk holds whole frames. Must not know: what the frames say.
 
-use super::dialer::ConnectError;
+use super::dialer::{ConnectError, query_membership};
 use super::hello::{Hello, Purpose};
 use super::stream::PeerStream;
 use super::{Local, Sink};
@@ -17,7 +17,8 @@ use quorate_base::env::Socket;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
 use quorate_base::incarnation::PeerIncarnation;
-use std::collections::VecDeque;
+use quorate_kv::Members;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Write};
 use std::net::{IpAddr, Shutdown};
 use std::sync::Arc;
@@ -199,15 +200,16 @@ impl Link {
 
     fn run(&self) {
         let mut backoff = BACKOFF_MIN;
-        let mut complained = None;
+        let (mut complained, mut has_logged_lists) = (None, false);
         while let Some((urls, caller)) = self.target() {
             match self.connect(&urls, caller) {
                 Ok((stream, life, capabilities)) => {
+                    // The start script of Bitnami's image waits for these words of etcd.
                     tracing::info!(
                         peer = %format_args!("{:x}", self.peer),
                         version = %capabilities.version,
                         protocol = capabilities.protocol,
-                        "connected to peer"
+                        "established TCP streaming connection with remote peer"
                     );
                     backoff = BACKOFF_MIN;
                     complained = None;
@@ -232,6 +234,10 @@ impl Link {
                         tracing::warn!(%peer, ?urls, reason = %text, "cannot connect to peer");
                         complained = Some(text);
                     }
+                    if matches!(failure, ConnectError::Refused(HelloRefusal::OtherCluster)) {
+                        has_logged_lists =
+                            has_logged_lists || self.log_both_member_lists(&urls).is_some();
+                    }
                     let mut state = self.state.lock();
                     if !state.closed && state.caller.is_none() {
                         self.wake.wait_for(&mut state, backoff);
@@ -240,6 +246,26 @@ impl Link {
                 }
             }
         }
+    }
+
+    /// Returns `None` if one of the lists is not available yet.
+    fn log_both_member_lists(&self, urls: &[String]) -> Option<()> {
+        let peer_urls = |encoded: &[u8]| {
+            let members = Members::decode(encoded).ok()?.members.into_values();
+            Some(BTreeSet::from_iter(members.flat_map(|it| it.peer_urls)))
+                .filter(|it| !it.is_empty())
+        };
+        let ours = peer_urls(&self.sink.membership()?)?;
+        let theirs = peer_urls(&query_membership(&self.local.dialer, urls).ok()?.0)?;
+        tracing::error!(
+            ?ours,
+            ?theirs,
+            "this member and its peer were created with different member lists or tokens. Give all \
+             members the same --initial-cluster and --initial-cluster-token, or the same spelling \
+             in --peers and --host. A data directory keeps its first list, so delete the \
+             directories of a cluster that has never had a leader"
+        );
+        Some(())
     }
 
     /// What to dial next; `None` when the link is closed.

@@ -3,14 +3,11 @@
 use super::connection::Surface;
 use super::socket::SocketFile;
 use crate::server::context::Config;
-use socket2::{Domain, Protocol, Socket, Type};
+use quorate_base::env::real::RealNetwork;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use tokio_util::either::Either;
-
-/// Connections the kernel holds for us before we take them.
-const BACKLOG: i32 = 4096;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
@@ -56,8 +53,17 @@ impl Listeners {
                 source,
             }
         };
+        let configured = [
+            &config.listen_client[..],
+            &config.listen_http,
+            config.listen_admin.as_slice(),
+            &config.listen_metrics,
+            &config.listen_metrics_tls,
+        ]
+        .concat();
         let open = |address: &SocketAddr, purpose| {
-            listen(*address, config.reuses_ports).map_err(failed(address.to_string(), purpose))
+            listen(*address, &configured, config.reuses_ports)
+                .map_err(failed(address.to_string(), purpose))
         };
         let port = |listener, surface, needs_tls| ClientPort {
             listener,
@@ -105,19 +111,10 @@ impl Listeners {
 /// One listener per address and not one per thread: with a port shared by several listeners the
 /// kernel spreads connections by hash, which leaves threads idle when there are few, and a second
 /// process on the port would go unnoticed.
-fn listen(address: SocketAddr, is_shared: bool) -> io::Result<Bound> {
-    let domain = Domain::for_address(address);
-    let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    socket.set_reuse_address(true)?;
-    socket.set_reuse_port(is_shared)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
-    let listener = TcpListener::from(socket);
-    let bound = listener.local_addr()?;
+fn listen(address: SocketAddr, all: &[SocketAddr], is_shared: bool) -> io::Result<Bound> {
+    let listener = RealNetwork::bind(address, all, is_shared)?;
+    listener.set_nonblocking(true)?;
+    let bound = SocketAddr::new(address.ip(), listener.local_addr()?.port());
     Ok((listener, bound))
 }
 
@@ -128,8 +125,19 @@ mod tests {
     #[test]
     fn a_port_is_shared_only_on_request() {
         for is_shared in [false, true] {
-            let (_first, address) = listen(([127, 0, 0, 1], 0).into(), is_shared).unwrap();
-            assert_eq!(listen(address, is_shared).is_ok(), is_shared);
+            let (_first, address) = listen(([127, 0, 0, 1], 0).into(), &[], is_shared).unwrap();
+            assert_eq!(listen(address, &[], is_shared).is_ok(), is_shared);
+        }
+    }
+
+    #[test]
+    fn a_wildcard_accepts_both_address_families() {
+        let has_ipv6 = TcpListener::bind("[::1]:0").is_ok();
+        for wildcard in ["0.0.0.0:0", "[::]:0"] {
+            let (_listener, bound) = listen(wildcard.parse().unwrap(), &[], false).unwrap();
+            let reached = ["127.0.0.1", "::1"]
+                .map(|host| std::net::TcpStream::connect((host, bound.port())).is_ok());
+            assert_eq!(reached, [true, has_ipv6], "{wildcard}");
         }
     }
 }

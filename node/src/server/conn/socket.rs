@@ -22,7 +22,9 @@ pub trait Socket: AsyncRead + AsyncWrite + Unpin {
 
 impl Socket for TcpStream {
     fn address(&self) -> Option<SocketAddr> {
-        self.peer_addr().ok()
+        // A dual-stack socket reports an IPv4 caller as `::ffff:a.b.c.d`.
+        let from = self.peer_addr().ok()?;
+        Some(SocketAddr::new(from.ip().to_canonical(), from.port()))
     }
 
     async fn first_byte(&self) -> Option<u8> {

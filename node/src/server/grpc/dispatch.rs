@@ -86,6 +86,7 @@ pub async fn answer(
         Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),
+        Rpc::HealthList => encode(&health::list(service)),
         Rpc::RangeStream
         | Rpc::Watch
         | Rpc::LeaseKeepAlive

@@ -1,6 +1,7 @@
 //! `grpc.health.v1`: whether this member serves clients.
 
 use crate::service::{Code, Service, Status};
+use std::collections::BTreeMap;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
@@ -20,6 +21,20 @@ pub fn check(
         return Err(Status::new(Code::NotFound, "unknown service"));
     }
     Ok(watched(service, &request.service))
+}
+
+/// The response of `List`, which tonic-health lacks.
+#[derive(prost::Message)]
+pub struct HealthListResponse {
+    #[prost(btree_map = "string, message", tag = "1")]
+    statuses: BTreeMap<String, HealthCheckResponse>,
+}
+
+pub fn list(service: &Service) -> HealthListResponse {
+    let statuses = SERVICES.map(|name| (name.to_owned(), watched(service, name)));
+    HealthListResponse {
+        statuses: statuses.into(),
+    }
 }
 
 /// What a watcher is told; an unknown service is part of the answer there.

@@ -51,6 +51,7 @@ pub enum Rpc {
     RaiseFeatureLevel,
     Inspect(InspectRpc),
     HealthCheck,
+    HealthList,
     HealthWatch,
     Reflection,
 }
@@ -195,6 +196,7 @@ const METHODS: &[Row] = rows! {
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";
+        List: Unary HealthList "";
         Watch: ServerStream HealthWatch "";
     }
     "grpc.reflection.v1.ServerReflection" {

@@ -121,7 +121,10 @@ pub async fn history(
 pub async fn revision_at(call: Call<'_>, moment: &[u8]) -> Result<Revision, Problem> {
     let moment: Result<Moment, _> = String::from_utf8_lossy(moment).parse();
     let moment = moment.map_err(|error| {
-        Problem::bad(error.to_string(), "A plus sign in a query is written %2B.")
+        Problem::bad(
+            error.to_string(),
+            "For a revision, use revision=N. A plus sign in a query is written %2B.",
+        )
     })?;
     let unix_ms = moment.unix_ms(call.unix_ms());
     Ok(call.revision_at(unix_ms).await?)

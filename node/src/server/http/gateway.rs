@@ -3,13 +3,14 @@
 //!
 //! Must not know: any message or call in particular.
 
+use super::json::{GROWTH, from_json, to_json};
 use super::render::render;
 use super::reply::{self, Payload};
 use super::websocket;
 use crate::server::conn::connection::{Connection, READ_ONLY};
 use crate::server::conn::receive::{Pieces, receive, split};
 use crate::server::grpc;
-use crate::server::grpc::frame::{Message, messages};
+use crate::server::grpc::frame::Message;
 use crate::server::grpc::methods::{Kind, Method};
 use crate::server::grpc::streams::Answers;
 use crate::service::{Code, Status};
@@ -17,17 +18,11 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderName, Response, StatusCode, header, request};
 use http_body_util::BodyExt;
-use prost::Message as _;
-use prost_reflect::{
-    DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
-};
+use prost_reflect::MethodDescriptor;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::future::ready;
 use std::sync::Arc;
-
-/// A value of three bytes takes hundreds while it is converted.
-const VALUES_MAX: usize = 1 << 15;
 
 /// What follows the gateway's own part of a path.
 pub fn route(path: &str) -> Option<&str> {
@@ -89,7 +84,7 @@ async fn unary(
     let bytes = frame.len();
     let convert = move || to_json(&described.output(), &frame, ["", ""]);
     Ok(Payload::Whole(
-        render(&connection.client, bytes, convert).await?,
+        render(&connection.client, bytes, GROWTH, convert).await?,
     ))
 }
 
@@ -155,7 +150,11 @@ async fn lines<E: Display + Send + 'static>(
     let lines = answers.and_then(move |frames| {
         let (client, output, bytes) = (Arc::clone(&client), output.clone(), frames.len());
         let convert = move || to_json(&output, &frames, ["{\"result\":", "}\n"]);
-        async move { Ok(client.unsent.count(render(&client, bytes, convert).await?)) }
+        async move {
+            Ok(client
+                .unsent
+                .count(render(&client, bytes, GROWTH, convert).await?))
+        }
     });
     let lines = lines.map_ok(|all| {
         let each = all.split_inclusive(|byte| *byte == b'\n');
@@ -196,47 +195,6 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
         Some((HeaderName::try_from(name).ok()?, value.clone()))
     });
     renamed.collect()
-}
-
-fn from_json(descriptor: MessageDescriptor, json: &[u8]) -> Result<Bytes, Status> {
-    if json.trim_ascii().is_empty() {
-        return Ok(Bytes::new());
-    }
-    // Keys and values are in base64, which has neither sign.
-    if json.iter().filter(|byte| b",{".contains(byte)).count() > VALUES_MAX {
-        let text = format!("quorate: the request has more than {VALUES_MAX} JSON values; use gRPC");
-        return Err(Status::new(Code::ResourceExhausted, text));
-    }
-    let options = DeserializeOptions::new().deny_unknown_fields(false);
-    let mut from = serde_json::Deserializer::from_slice(json);
-    match DynamicMessage::deserialize_with_options(descriptor, &mut from, &options) {
-        Ok(message) => Ok(message.encode_to_vec().into()),
-        Err(error) => Err(Status::new(Code::InvalidArgument, error.to_string())),
-    }
-}
-
-/// Each message of `frames` between two texts.
-fn to_json(
-    descriptor: &MessageDescriptor,
-    frames: &[u8],
-    [before, after]: [&str; 2],
-) -> Result<Bytes, Status> {
-    let failed = |error: &dyn std::error::Error| Status::new(Code::Internal, error.to_string());
-    let (mut json, options) = (
-        Vec::new(),
-        SerializeOptions::new().use_proto_field_name(true),
-    );
-    for message in messages(frames) {
-        let message =
-            DynamicMessage::decode(descriptor.clone(), message).map_err(|e| failed(&e))?;
-        json.extend_from_slice(before.as_bytes());
-        let mut to = serde_json::Serializer::new(&mut json);
-        message
-            .serialize_with_options(&mut to, &options)
-            .map_err(|e| failed(&e))?;
-        json.extend_from_slice(after.as_bytes());
-    }
-    Ok(json.into())
 }
 
 fn error(status: &Status) -> Value {
@@ -292,15 +250,6 @@ impl ObjectScan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::grpc::methods::DESCRIPTORS;
-
-    #[test]
-    fn a_flood_of_empty_values_is_refused_before_it_is_converted() {
-        let txn = DESCRIPTORS.get_message_by_name("etcdserverpb.TxnRequest");
-        let json = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(VALUES_MAX));
-        let refusal = from_json(txn.unwrap(), json.as_bytes()).unwrap_err();
-        assert_eq!(refusal.code, Code::ResourceExhausted);
-    }
 
     #[test]
     fn an_object_ends_at_its_own_brace_however_it_arrives() {

@@ -6,6 +6,7 @@ pub mod browse_routes;
 pub mod console;
 pub mod gateway;
 pub mod info;
+pub mod json;
 pub mod openapi;
 pub mod origin;
 pub mod probes;

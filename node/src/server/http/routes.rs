@@ -17,10 +17,9 @@ use crate::server::conn::connection::{Connection, Surface, collect};
 use crate::server::conn::receive::{Pieces, Unreceived};
 use crate::server::percent;
 use crate::service::{Call, Code, Probe, Status, Terms, errors};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request};
+use quorate_api::{text, units};
 use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
     Revision, Txn, TxnOp, TxnOpResult,
@@ -191,7 +190,7 @@ struct Changed {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a JSON object with a value")]
 struct PutBody {
     value: Option<String>,
     value_base64: Option<String>,
@@ -285,7 +284,11 @@ async fn put_key(
     let (mut ttl, condition) = (None, condition(head, &key)?);
     for (name, value) in query(head)? {
         match name.as_str() {
-            "ttl" => ttl = Some(number(&name, &value, 1, i64::from(u32::MAX))?),
+            "ttl" => {
+                let seconds = units::ttl_seconds(&String::from_utf8_lossy(&value));
+                let value = seconds.map_or(value, |it| it.to_string().into_bytes());
+                ttl = Some(number(&name, &value, 1, i64::from(u32::MAX))?);
+            }
             _ => return Err(unknown_parameter(&name, "ttl")),
         }
     }
@@ -410,19 +413,18 @@ fn put_value(body: &[u8]) -> Result<Bytes, Problem> {
     if body.is_empty() {
         return Err(Problem::bad("the body is empty", PUT_REMEDY));
     }
-    let parsed: PutBody = serde_json::from_slice(body)
+    let body =
+        text::json(body).map_err(|why| Problem::bad(format!("the body {why}"), PUT_REMEDY))?;
+    let parsed: PutBody = serde_json::from_slice(&body)
         .map_err(|error| Problem::bad(format!("the body cannot be used: {error}"), PUT_REMEDY))?;
     match (parsed.value, parsed.value_base64) {
         (Some(text), None) => Ok(Bytes::from(text)),
-        (None, Some(text)) => BASE64
-            .decode(text.as_bytes())
-            .map(Bytes::from)
-            .map_err(|error| {
-                Problem::bad(
-                    format!("value_base64 is not base64: {error}"),
-                    "Encode the value with the standard alphabet and padding, as `base64` does.",
-                )
-            }),
+        (None, Some(text)) => text::base64(&text).map(Bytes::from).ok_or_else(|| {
+            Problem::bad(
+                "value_base64 is not base64",
+                "Encode the value with the standard alphabet and padding, as `base64` does.",
+            )
+        }),
         (Some(_), Some(_)) => Err(Problem::bad(
             "both value and value_base64 are given",
             PUT_REMEDY,

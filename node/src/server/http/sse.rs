@@ -13,6 +13,9 @@ use http::{HeaderValue, Response, StatusCode, header, request};
 use quorate_kv::{Interval, Revision};
 use serde_json::json;
 
+/// JSON writes a control character as six bytes.
+const GROWTH: usize = 6;
+
 pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
     let watch = get(head, || read(head))?;
     let start = watch.start;
@@ -46,7 +49,9 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
                 let shown = batch.iter().map(|response| show(response, start));
                 shown.collect::<Result<String, _>>().map(Into::into)
             };
-            let text = client.unsent.count(render(&client, bytes, show_all).await?);
+            let text = client
+                .unsent
+                .count(render(&client, bytes, GROWTH, show_all).await?);
             Ok::<_, Status>(Some((text, (watches, client))))
         },
     );

@@ -96,15 +96,14 @@ async fn the_history_of_a_key_tells_who_changed_it_and_a_read_may_name_a_moment(
         json!({"changes": [change(4, "delete", 0, 0)], "compact_revision": 0})
     );
     assert_eq!(get(&served, "/key/b?at=10m").await.json()["value"], "6");
-    let before = get(&served, "/key/b?at=1970-01-01T00:00:00Z").await;
-    assert_eq!(before.status, 404, "nothing had been written");
+    let shown = get(&served, "/key/b?at=1970-01-01T00:00:00.000Z").await;
+    assert_eq!(shown.status, 200, "the time of a change includes it");
+    let before = get(&served, "/key/b?revision=2").await;
     assert!(before.body.contains("did not exist"), "{}", before.body);
     let deleted = send(&served, "DELETE", "/key/b?at=10m", "").await;
     assert_eq!(deleted.status, 400, "a parameter is never ignored");
     let all = |at: &'static str| format!("/key?prefix=&at={at}");
     assert_eq!(get(&served, &all("10m")).await.json()["count"], 1);
-    let before = get(&served, &all("1970-01-01T00:00:00Z")).await.json();
-    assert_eq!(before["count"], 0);
     let mistake = get(&served, "/key/b?at=yesterday").await;
     assert_eq!(mistake.status, 400);
     assert!(

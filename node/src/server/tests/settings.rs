@@ -57,10 +57,7 @@ async fn a_quota_that_changes_is_in_force_when_its_digest_is_reported() {
     write(&file, "quota-backend-bytes=plenty\n");
     let told = identity(&served).await;
     assert_eq!(told.config_hash, digest(b"quota-backend-bytes=1\n"));
-    assert!(
-        told.config_problem.contains("not a whole number"),
-        "{told:?}"
-    );
+    assert!(told.config_problem.contains("not a size"), "{told:?}");
 
     write(&file, "quota-backend-bytes=0\n");
     assert_eq!(identity(&served).await.config_problem, "");

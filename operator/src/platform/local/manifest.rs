@@ -64,7 +64,7 @@ impl Manifest {
         self.stamp = stamp(&self.path);
         let shown = self.path.display();
         let text = files::read(&self.path, MANIFEST_BYTES_MAX).and_then(|bytes| {
-            String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8 text"))
+            quorate_api::text::decode(&bytes).map_err(|why| io::Error::other(format!("it {why}")))
         });
         match text {
             Ok(text) => {

@@ -4,30 +4,57 @@ use crate::env::{Listener, Network, Socket};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{
+    IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs,
+    UdpSocket,
+};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The connections that the kernel holds until they are accepted.
+const BACKLOG: i32 = 4096;
 
 /// A [`Network`] that uses the operating system's resolver and TCP, with `TCP_NODELAY` set.
 #[derive(Clone, Copy, Debug)]
 pub struct RealNetwork;
 
 impl RealNetwork {
-    /// Listens beside other processes that do the same.
-    pub fn listen_shared(at: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        let domain = socket2::Domain::for_address(at);
-        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
-        socket.set_reuse_port(true)?;
-        socket.bind(&at.into())?;
-        socket.listen(128)?;
-        Ok(Box::new(TcpListener::from(socket)))
+    /// Listens at `at`, which is one of the addresses in `all` that a port is configured with.
+    ///
+    /// As in etcd, `0.0.0.0` and `[::]` each accept both IPv4 and IPv6, unless `all` has another
+    /// address with the same port. With `is_shared`, other processes may listen there too.
+    pub fn bind(at: SocketAddr, all: &[SocketAddr], is_shared: bool) -> io::Result<TcpListener> {
+        let is_alone = at.port() == 0 || all.iter().all(|it| *it == at || it.port() != at.port());
+        if !at.ip().is_unspecified() || !is_alone {
+            return listen(at, true, is_shared);
+        }
+        let with_ip = |ip: IpAddr| SocketAddr::new(ip, at.port());
+        // Where IPv6 is disabled, binding the wildcard can succeed although nothing can connect.
+        if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
+            return listen(with_ip(Ipv4Addr::UNSPECIFIED.into()), true, is_shared);
+        }
+        // Another process may have the port in the other address family.
+        listen(with_ip(Ipv6Addr::UNSPECIFIED.into()), false, is_shared)
+            .or_else(|_| listen(at, true, is_shared))
     }
+}
+
+fn listen(at: SocketAddr, is_one_family: bool, is_shared: bool) -> io::Result<TcpListener> {
+    let domain = socket2::Domain::for_address(at);
+    let socket = socket2::Socket::new(domain, socket2::Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_reuse_port(is_shared)?;
+    if at.is_ipv6() {
+        socket.set_only_v6(is_one_family)?;
+    }
+    socket.bind(&at.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
 }
 
 impl Network for RealNetwork {
     fn listen(&self, at: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(TcpListener::bind(at)?))
+        Ok(Box::new(Self::bind(at, &[], false)?))
     }
 
     fn resolve(&self, authority: &str) -> io::Result<Vec<SocketAddr>> {
@@ -49,6 +76,8 @@ impl Listener for TcpListener {
     fn accept(&self) -> io::Result<(Arc<dyn Socket>, SocketAddr)> {
         let (socket, from) = self.accept()?;
         socket.set_nodelay(true)?;
+        // A dual-stack socket reports an IPv4 caller as `::ffff:a.b.c.d`.
+        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         Ok((Arc::new(socket), from))
     }
 }

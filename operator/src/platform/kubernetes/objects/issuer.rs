@@ -28,6 +28,14 @@ pub(super) fn render(inputs: &Inputs) -> Vec<Object> {
     wanted.collect()
 }
 
+/// cert-manager parses durations with Go, which has no days or weeks.
+fn go_duration(text: &str) -> String {
+    match crate::quantity::duration_ms(text) {
+        Some(ms) if text.contains(['d', 'w']) => format!("{}s", ms / 1000),
+        Some(_) | None => text.to_owned(),
+    }
+}
+
 fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> Object {
     let names = inputs.names;
     let name = format!("{}-{}", names.cluster, of.label());
@@ -58,7 +66,7 @@ fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> 
         },
         "spec": {
             "secretName": secret,
-            "duration": duration,
+            "duration": go_duration(duration),
             "commonName": of.label(),
             "dnsNames": dns,
             "ipAddresses": addresses,

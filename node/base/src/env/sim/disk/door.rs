@@ -118,14 +118,6 @@ impl Disk for SimDisk {
         Ok(self.lock().names.contains_key(path))
     }
 
-    fn mode(&self, path: &str) -> io::Result<u32> {
-        Ok(if self.lock().node(path)? == Node::Dir {
-            0o700
-        } else {
-            0o600
-        })
-    }
-
     fn space(&self) -> io::Result<Space> {
         let state = self.lock();
         Ok(Space {

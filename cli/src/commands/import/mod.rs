@@ -1,0 +1,232 @@
+//! `quorate import`: writes the keys of an export of Quorate, etcd or Consul.
+//!
+//! The input is parsed into a temporary file, and checked from there, before the first write.
+
+mod dialect;
+mod parse;
+mod spool;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::PathBuf;
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::etcdserverpb::request_op::Request;
+use quorate_api::etcdserverpb::response_op::Response;
+use quorate_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use quorate_api::mvccpb::KeyValue;
+use serde_json::json;
+use tonic::codegen::Bytes;
+
+use crate::changes::{self, BATCH_BYTES, BATCH_KEYS, Change};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::{Printer, counted, shown};
+use dialect::Dialect;
+use spool::{Pair, Spool};
+
+/// Every member accepts a key and a value of this size.
+const SMALL_BYTES: usize = 256;
+
+/// Options of `import`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate import app.jsonl
+  echo '{\"key\":\"a\",\"value\":\"1\"}' | quorate import --overwrite
+  etcdctl get app/ --prefix -w json | quorate import
+  consul kv export app/ | quorate import
+
+The input is JSON: one document, an array, or one record on each line. All of it is checked before \
+anything is written. Keys that had a lease are left out. It is safe to repeat.")]
+pub struct ImportArgs {
+    /// The file to read. Without one, standard input is read.
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// The program that wrote the input, if the input does not show it.
+    #[arg(long, value_enum, value_name = "PROGRAM")]
+    format: Option<Dialect>,
+    /// Replace keys that exist with another value.
+    #[arg(long)]
+    overwrite: bool,
+    /// Count what would be done, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Input that has been checked completely.
+struct Input {
+    spool: Spool,
+    dialect: Dialect,
+    largest: Option<Pair>,
+}
+
+fn check(source: impl Read, format: Option<Dialect>) -> Result<Input, String> {
+    let mut spool = Spool::new()?;
+    let evidence = parse::parse(source, &mut spool)?;
+    let dialect = evidence.dialect(format)?;
+    evidence
+        .warnings()
+        .for_each(|it| eprintln!("quorate import: {it}."));
+    let mut largest: Option<Pair> = None;
+    for pair in spool.pairs(dialect)? {
+        let pair = pair?;
+        if !pair.has_lease && pair.bytes() > largest.as_ref().map_or(SMALL_BYTES, Pair::bytes) {
+            largest = Some(pair);
+        }
+    }
+    Ok(Input {
+        spool,
+        dialect,
+        largest,
+    })
+}
+
+/// Members do not publish their size limit, so the largest write is sent with a false condition.
+async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
+    let what = format!(
+        "{}: key {} has {} bytes with its value",
+        largest.place,
+        shown(&largest.key),
+        largest.bytes()
+    );
+    let impossible = KeyValue {
+        mod_revision: i64::MAX,
+        ..KeyValue::default()
+    };
+    let change = Change::put(largest.key, Some(impossible), largest.value);
+    let failure = changes::try_apply(client, &[change]).await.err();
+    let message = failure.map(|it| it.to_string()).unwrap_or_default();
+    if message.contains("request is too large") || message.contains("larger than max") {
+        return Err(format!(
+            "{what}, which is more than the members accept (1.5 MiB by default). Leave it out, or \
+             raise --max-request-bytes of the members"
+        ));
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Counts {
+    created: usize,
+    replaced: usize,
+    equal: usize,
+    different: usize,
+    leased: usize,
+}
+
+pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
+    let path = args.file.as_ref().filter(|path| path.as_os_str() != "-");
+    let name = path.map_or("standard input".into(), |it| it.to_string_lossy());
+    let rejected = |why: String| Failure::usage(format!("{name}: {why}. Nothing was changed."));
+    let input = match path.map(File::open) {
+        Some(Ok(file)) => check(file, args.format),
+        Some(Err(why)) => Err(format!("it cannot be read: {why}")),
+        None => check(std::io::stdin().lock(), args.format),
+    };
+    let Input {
+        mut spool,
+        dialect,
+        largest,
+    } = input.map_err(rejected)?;
+    let client = Client::new(common)?;
+    if let Some(largest) = largest {
+        check_size(&client, largest).await.map_err(rejected)?;
+    }
+    let (mut counts, mut batch, mut bytes) = (Counts::default(), BTreeMap::new(), 0);
+    let mut pairs = spool.pairs(dialect).map_err(rejected)?.peekable();
+    while let Some(pair) = pairs.next() {
+        match pair.map_err(Failure::refused)? {
+            Pair {
+                has_lease: true, ..
+            } => counts.leased += 1,
+            pair => {
+                bytes += pair.bytes();
+                batch.insert(pair.key, pair.value);
+            }
+        }
+        if batch.len() == BATCH_KEYS || bytes >= BATCH_BYTES || pairs.peek().is_none() {
+            let done = if args.dry_run {
+                0
+            } else {
+                counts.created + counts.replaced
+            };
+            let written = write(&client, &args, std::mem::take(&mut batch), &mut counts).await;
+            let so_far = format!(
+                "Earlier batches wrote {}. It is safe to repeat",
+                counted(done, "key")
+            );
+            written.map_err(|it| it.and(&so_far))?;
+            bytes = 0;
+        }
+    }
+    let Counts {
+        created,
+        replaced,
+        equal,
+        different,
+        leased,
+    } = counts;
+    let row = [created, replaced, equal, different, leased].map(|count| count.to_string());
+    let document = json!({
+        "created": created, "replaced": replaced, "equal": equal, "different": different,
+        "leased": leased,
+    });
+    let heading = ["CREATED", "REPLACED", "EQUAL", "DIFFERENT", "LEASED"];
+    Printer::new(common, Format::Table).records(&heading, vec![row.to_vec()], &document)?;
+    if different > 0 {
+        return Err(Failure::refused(format!(
+            "not imported: {} with another value here. Add --overwrite to replace them.",
+            counted(different, "key")
+        )));
+    }
+    Ok(())
+}
+
+async fn write(
+    client: &Client,
+    args: &ImportArgs,
+    batch: BTreeMap<Bytes, Bytes>,
+    counts: &mut Counts,
+) -> Result<(), Failure> {
+    let read = |key: &Bytes| RequestOp {
+        request: Some(Request::RequestRange(RangeRequest {
+            key: key.clone(),
+            ..RangeRequest::default()
+        })),
+    };
+    let request = TxnRequest {
+        success: batch.keys().map(read).collect(),
+        ..TxnRequest::default()
+    };
+    let call = async |channel| api::kv(channel).txn(request.clone()).await;
+    let found = client
+        .again()
+        .read("the keys to import", call)
+        .await?
+        .responses;
+    let mut all = Vec::new();
+    for ((key, value), found) in batch.into_iter().zip(found) {
+        let before = match found.response {
+            Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
+            _ => None,
+        };
+        let (count, is_written) = match &before {
+            None => (&mut counts.created, true),
+            Some(before) if before.value == value => (&mut counts.equal, false),
+            Some(_) if args.overwrite => (&mut counts.replaced, true),
+            Some(_) => (&mut counts.different, false),
+        };
+        *count += 1;
+        if is_written && !args.dry_run {
+            all.push(Change::put(key, before, value));
+        }
+    }
+    changes::apply(client, &all).await
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,145 @@
+//! Keeps the records of an import in a temporary file, until it is known how they are encoded.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek as _, Write as _};
+
+use quorate_api::text;
+use tonic::codegen::Bytes;
+
+use super::dialect::Dialect;
+
+/// The position of a record in the input.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Place {
+    pub line: u64,
+    /// Counted from 1.
+    pub record: u64,
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "line {}, record {}", self.line, self.record)
+    }
+}
+
+/// A key or a value as the input has it.
+#[derive(Default)]
+pub enum Field {
+    #[default]
+    Missing,
+    /// The dialect decides whether it is text or base64.
+    Plain(String),
+    /// It is in `key_base64` or `value_base64`.
+    Base64(String),
+}
+
+/// A decoded record.
+#[derive(Debug)]
+pub struct Pair {
+    pub place: Place,
+    pub key: Bytes,
+    pub value: Bytes,
+    pub has_lease: bool,
+}
+
+impl Pair {
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.len()
+    }
+}
+
+pub struct Spool(BufWriter<File>);
+
+fn failed(error: io::Error) -> String {
+    format!("a temporary file cannot be used: {error}. Set TMPDIR to a directory with free space")
+}
+
+impl Spool {
+    pub fn new() -> Result<Self, String> {
+        Ok(Self(BufWriter::new(tempfile::tempfile().map_err(failed)?)))
+    }
+
+    pub fn push(
+        &mut self,
+        place: Place,
+        has_lease: bool,
+        fields: [&Field; 2],
+    ) -> Result<(), String> {
+        let mut bytes = [place.line, place.record, has_lease.into()]
+            .map(u64::to_le_bytes)
+            .concat();
+        for field in fields {
+            let (kind, text) = match field {
+                Field::Missing => (0, ""),
+                Field::Plain(text) => (1, text.as_str()),
+                Field::Base64(text) => (2, text.as_str()),
+            };
+            bytes.extend([kind, text.len() as u64].map(u64::to_le_bytes).concat());
+            bytes.extend_from_slice(text.as_bytes());
+        }
+        self.0.write_all(&bytes).map_err(failed)
+    }
+
+    /// Decodes all records, from the first one on.
+    pub fn pairs(
+        &mut self,
+        dialect: Dialect,
+    ) -> Result<impl Iterator<Item = Result<Pair, String>>, String> {
+        self.0.rewind().map_err(failed)?;
+        let mut file = BufReader::new(self.0.get_ref());
+        Ok(std::iter::from_fn(move || match file.fill_buf() {
+            Ok([]) => None,
+            Ok(_) => Some(pair(&mut file, dialect)),
+            Err(error) => Some(Err(failed(error))),
+        }))
+    }
+}
+
+fn pair(file: &mut impl Read, dialect: Dialect) -> Result<Pair, String> {
+    let place = Place {
+        line: number(file)?,
+        record: number(file)?,
+    };
+    let has_lease = number(file)? != 0;
+    let mut decode = |name: &str, is_base64: bool, if_missing: Option<Vec<u8>>| {
+        let base64 = |text: &str| {
+            text::base64(text).ok_or_else(|| format!("{place}: the {name} is not valid base64"))
+        };
+        match field(file)? {
+            Field::Missing => if_missing.ok_or_else(|| {
+                format!("{place}: the {name} is missing. `quorate list` needs --values")
+            }),
+            Field::Plain(text) if !is_base64 => Ok(text.into_bytes()),
+            Field::Plain(text) | Field::Base64(text) => base64(&text),
+        }
+    };
+    let key = decode("key", dialect == Dialect::Etcd, None)?.into();
+    // etcdctl and Consul leave out an empty value.
+    let is_foreign = dialect != Dialect::Quorate;
+    let value = decode("value", is_foreign, is_foreign.then(Vec::new))?.into();
+    match (Pair {
+        place,
+        key,
+        value,
+        has_lease,
+    }) {
+        pair if pair.key.is_empty() => Err(format!("{place}: the key is empty")),
+        pair => Ok(pair),
+    }
+}
+
+fn number(file: &mut impl Read) -> Result<u64, String> {
+    let mut bytes = [0; 8];
+    file.read_exact(&mut bytes).map_err(failed)?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+fn field(file: &mut impl Read) -> Result<Field, String> {
+    let (kind, len) = (number(file)?, number(file)?);
+    let text = io::read_to_string(file.take(len)).map_err(failed)?;
+    Ok(match kind {
+        0 => Field::Missing,
+        1 => Field::Plain(text),
+        _ => Field::Base64(text),
+    })
+}

@@ -1,0 +1,76 @@
+//! Reads a new password from the terminal or from a file on standard input.
+
+use quorate_api::text;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use std::io::IsTerminal as _;
+
+use crate::failure::Failure;
+use crate::input::read_stdin;
+
+/// bcrypt hashes no more than this.
+const BYTES_MAX: usize = 72;
+
+/// Reads the first line of standard input. A terminal does not show it, and prompts twice.
+pub fn read() -> Result<String, Failure> {
+    let rejected = |why: &str| Failure::usage(format!("{why}. Nothing was changed."));
+    let input = if std::io::stdin().is_terminal() {
+        let unread = |why| rejected(&format!("the password cannot be read: {why}"));
+        let typed = ask_unseen("Password: ").map_err(unread)?;
+        if typed.trim_end_matches('\n').is_empty() {
+            return Err(rejected("no password was typed"));
+        }
+        if typed != ask_unseen("Again: ").map_err(unread)? {
+            return Err(rejected("the passwords differ"));
+        }
+        typed.into_bytes()
+    } else {
+        read_stdin()?
+    };
+    parse(&input).map_err(|why| rejected(&why))
+}
+
+/// Returns the password in a file, without the BOM and the line end that an editor adds.
+pub fn parse(file: &[u8]) -> Result<String, String> {
+    let text = text::decode(file).map_err(|why| format!("the password {why}"))?;
+    match text.lines().next().unwrap_or_default() {
+        "" => Err("no password was given. Pipe it in as one line of text, or add `< FILE`".into()),
+        line if line.contains(char::is_control) => {
+            Err("the password contains a control character, such as a tab. Remove it".into())
+        }
+        line if line.len() > BYTES_MAX => Err(format!(
+            "the password has {} bytes. Use at most {BYTES_MAX}, the limit of bcrypt",
+            line.len()
+        )),
+        line => Ok(line.to_owned()),
+    }
+}
+
+fn ask_unseen(prompt: &str) -> std::io::Result<String> {
+    let stdin = std::io::stdin();
+    let usual = tcgetattr(&stdin)?;
+    let mut unseen = usual.clone();
+    unseen.local_modes = (usual.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+    tcsetattr(&stdin, OptionalActions::Now, &unseen)?;
+    eprint!("{prompt}");
+    let mut line = String::new();
+    let read = stdin.read_line(&mut line);
+    tcsetattr(&stdin, OptionalActions::Now, &usual)?;
+    read.map(|_| line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_that_could_not_be_typed_again_is_rejected() {
+        for (file, cause) in [
+            (&b"gr\xf6\xdfe\n"[..], "not valid UTF-8"),
+            (b"secret\t\n", "control character"),
+            (&[b'x'; 73], "at most 72"),
+            (b"\xef\xbb\xbf\r\n", "no password"),
+        ] {
+            assert!(parse(file).unwrap_err().contains(cause), "{cause}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Prepares the data directory at startup: its file system, its format and its permissions.
+
+use crate::RunError;
+use crate::config::NodeConfig;
+use quorate_base::env::Disk;
+use quorate_base::env::real::{RealDisk, SystemRng};
+use quorate_member::{LifecycleError, WAL_DIR, format1};
+use quorate_storage::format;
+use rustix::io::Errno;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The entries of a data directory start with one of these.
+const OWN_ENTRIES: [&str; 8] = [
+    "identity",
+    "wal",
+    "history",
+    "lock",
+    "peers",
+    "displaced-",
+    "migration",
+    "lost+found",
+];
+const NO_HARD_LINKS: &str = "is on a file system without hard links, which snapshots and backups \
+    need. Use a volume with ext4, XFS, Btrfs or ZFS";
+
+/// A file system without hard links is rejected for a new member. Existing data still opens.
+pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
+    let (dir, disk) = (&config.data_dir, RealDisk::new(&config.data_dir));
+    // The member reports any error in this step when it opens the directory.
+    if disk.create_dir("").is_ok() && lacks_hard_links(dir, |from, to| fs::hard_link(from, to)) {
+        if !dir.join(WAL_DIR).exists() {
+            return Err(RunError::Replica(LifecycleError::Failed(format!(
+                "the data directory {dir:?} {NO_HARD_LINKS}"
+            ))));
+        }
+        tracing::error!("the data directory {dir:?} {NO_HARD_LINKS}");
+    }
+    match separate_wal_dir(config) {
+        Some(dir) => disk.with_outlier(WAL_DIR, &dir).map_err(RunError::WalDir),
+        None => Ok(disk),
+    }
+}
+
+/// Returns `--wal-dir`, unless it only spells out where Quorate or etcd keep the log by default.
+pub(crate) fn separate_wal_dir(config: &NodeConfig) -> Option<PathBuf> {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let (data_dir, wal_dir) = (
+        absolute(&config.data_dir),
+        absolute(config.wal_dir.as_ref()?),
+    );
+    let defaults = ["", WAL_DIR, "member/wal"].map(|inside| data_dir.join(inside));
+    (!defaults.contains(&wal_dir)).then_some(wal_dir)
+}
+
+/// Other failures, such as a full disk, say nothing about the file system.
+fn lacks_hard_links(dir: &Path, link: impl Fn(&Path, &Path) -> io::Result<()>) -> bool {
+    let Ok(file) = tempfile::NamedTempFile::with_prefix_in("lock-probe-", dir) else {
+        return false;
+    };
+    let second = file.path().with_extension("link");
+    let linked = link(file.path(), &second).and_then(|()| fs::remove_file(&second));
+    let unsupported = [
+        Errno::PERM,
+        Errno::NOTSUP,
+        Errno::NOSYS,
+        Errno::MLINK,
+        Errno::XDEV,
+    ];
+    linked.is_err_and(|it| Errno::from_io_error(&it).is_some_and(|it| unsupported.contains(&it)))
+}
+
+/// Removes the access of the group and of others, which a kubelet adds for `fsGroup` at each mount.
+///
+/// A directory that holds other files too is left as it is, because other users may need them.
+pub(crate) fn restrict(dir: &Path) {
+    let mode = fs::metadata(dir).map_or(0, |it| it.permissions().mode() & 0o7777);
+    if mode & 0o077 == 0 {
+        return;
+    }
+    let is_own = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        OWN_ENTRIES
+            .iter()
+            .any(|own| name.to_string_lossy().starts_with(own))
+    };
+    let is_only_ours = fs::read_dir(dir).is_ok_and(|all| all.flatten().all(is_own));
+    let is_sticky = mode & 0o1000 != 0;
+    let restricted = Permissions::from_mode(mode & !0o077);
+    if is_only_ours && !is_sticky && fs::set_permissions(dir, restricted).is_ok() {
+        tracing::info!("the data directory {dir:?} had mode {mode:04o}, and is now private");
+    } else {
+        tracing::warn!(
+            "the data directory {dir:?} has mode {mode:04o}, so other users can access it. If \
+             they do not need to, run `chmod 700` on it"
+        );
+    }
+}
+
+/// Brings the data directory to the current format.
+pub(crate) fn migrate(
+    config: &NodeConfig,
+    disk: &Arc<dyn Disk>,
+    rng: &mut SystemRng,
+) -> Result<(), RunError> {
+    // The migration renames the new log into place, which does not work across file systems.
+    if config.wal_dir.is_some() && format::detect(&**disk) == Some(1) {
+        return Err(RunError::WalDir(std::io::Error::other(
+            "the data directory has on-disk format 1. Start the member once without --wal-dir, with \
+             its log in the data directory, to migrate it",
+        )));
+    }
+    Ok(format1::migrate(disk, rng)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unsupported_link_counts_as_a_lack_of_hard_links() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!lacks_hard_links(dir.path(), |from, to| fs::hard_link(
+            from, to
+        )));
+        assert!(lacks_hard_links(dir.path(), |_, _| Err(Errno::PERM.into())));
+        assert!(!lacks_hard_links(dir.path(), |_, _| Err(
+            Errno::NOSPC.into()
+        )));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_directory_becomes_private_unless_it_is_shared() {
+        for (file, before, after) in [
+            ("identity", 0o2770, 0o2700),
+            ("start.sh", 0o755, 0o755),
+            ("identity", 0o1777, 0o1777),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join(file), "").unwrap();
+            fs::set_permissions(&dir, Permissions::from_mode(before)).unwrap();
+            restrict(dir.path());
+            let mode = fs::metadata(&dir).unwrap().permissions().mode();
+            assert_eq!(mode & 0o7777, after, "{file}");
+        }
+    }
+}
