@@ -214,7 +214,7 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
     tracing::info!(
         clients = ?node.client_addrs(),
         peers = ?node.peer_addrs(),
-        admin = ?node.admin_addr(),
+        admin = node.admin_addr().map(tracing::field::display),
         "serving"
     );
     let service = Arc::clone(&node.service);

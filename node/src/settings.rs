@@ -218,7 +218,7 @@ impl Settings {
         self.reloaded.inc();
         tracing::info!(
             log_level = new.hot.log_level,
-            quota_backend_bytes = ?new.hot.quota_backend_bytes,
+            quota_backend_bytes = new.hot.quota_backend_bytes,
             auto_compaction = %new.hot.auto_compaction,
             client_plaintext = new.hot.client_plaintext,
             digest = %new.digest,

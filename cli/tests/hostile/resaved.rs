@@ -249,6 +249,26 @@ fn an_import_with_a_value_that_is_too_large_writes_nothing() {
 }
 
 #[test]
+fn printed_times_and_lock_keys_are_accepted_again() {
+    let member = Member::with_a_key();
+    run(&member, "put before later", b"");
+    let history = run(&member, "history before -o simple", b"");
+    let times = history
+        .split_whitespace()
+        .filter(|word| word.ends_with('Z'));
+    let read = |time| {
+        run(
+            &member,
+            &format!("get before --print-value-only --at {time}"),
+            b"",
+        )
+    };
+    assert_eq!(Vec::from_iter(times.map(read)), ["later", "kept"]);
+    let key = run(&member, r"lock DOM\job -- printenv QUORATE_LOCK_KEY", b"");
+    assert!(key.starts_with(r"DOM\job/"), "{key}");
+}
+
+#[test]
 fn scripts_of_txn_and_shell() {
     let member = Member::with_a_key();
     for (command, start) in [("txn", "if version k/a = 0\nthen\n"), ("shell", "")] {

@@ -43,6 +43,35 @@ fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
 }
 
 #[test]
+fn restore_accepts_the_flags_of_etcdutl() {
+    let mut cluster = Cluster::start();
+    run(
+        &cluster,
+        "quorate put a saved; quorate snapshot save backup",
+    );
+    for slot in 0..3 {
+        cluster.kill(slot);
+    }
+    let wal_dir = |slot| format!("--wal-dir={}/wal{slot}", cluster.dir.path().display());
+    let wal_dirs = [0, 1, 2].map(wal_dir);
+    for (slot, wal_dir) in wal_dirs.into_iter().enumerate() {
+        let flags = cluster.identity(slot).join(" ");
+        run(
+            &cluster,
+            &format!(
+                "rm -r m{slot} && quorate snapshot restore backup {flags} {wal_dir} -w json \
+                 --initial-cluster-token=new --skip-hash-check=true --bump-revision=100 \
+                 --mark-compacted && test -f wal{slot}/wal/vote"
+            ),
+        );
+        cluster.spawn_with(slot, &[wal_dir]);
+    }
+    cluster.wait_ready(&[0, 1, 2]);
+    let read = run(&cluster, "quorate get a --at 102");
+    assert_eq!(read, "a saved ");
+}
+
+#[test]
 fn the_last_member_gives_a_snapshot_and_goes_on_alone_when_forced() {
     let mut cluster = Cluster::start();
     run(&cluster, "quorate put a kept");

@@ -181,7 +181,14 @@ fn read_argument<'a>(
                     UsageError::unknown(format!("--{name} needs a value: --{name}=…"))
                 })?,
             };
-            raw.set(flag.name, &value);
+            // In etcd, an empty list of URLs leaves the flag as it was.
+            match (flag.name, value.as_str()) {
+                (name @ "advertise-client-urls", "") if !raw.is_set(name) => {
+                    raw.set(name, default("listen-client-urls"));
+                }
+                (name, "") if name.ends_with("-urls") => {}
+                (name, value) => raw.set(name, value),
+            }
         }
     }
     Ok(())

@@ -149,7 +149,7 @@ impl<'a> Stopwatch<'a> {
             .is_ok()
         {
             // The first words are those that tools for etcd look for.
-            tracing::warn!(kind, seconds, ?caller, "request stats: a request took long");
+            tracing::warn!(kind, seconds, %caller, "request stats: a request took long");
         }
     }
 }

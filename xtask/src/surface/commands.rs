@@ -78,7 +78,8 @@ fn parse(help: &str) -> (Vec<&str>, Entries) {
                 if section.ends_with(':') && section != "Examples:" && text.starts_with('-') =>
             {
                 let spec = text.split("  ").next().unwrap_or_default();
-                let kind = if spec.contains('<') {
+                // `--flag[=<VALUE>]` can be given without a value.
+                let kind = if spec.contains(" <") || spec.contains(" [<") {
                     "value"
                 } else {
                     "switch"
