@@ -3,7 +3,8 @@
 //! The credentials of a context go to its endpoints and nowhere else.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Write as _};
+use std::fs::File;
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::path::PathBuf;
 
 use clap::ArgMatches;
@@ -14,6 +15,8 @@ use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::options::Common;
 use crate::security::{TLS_OPTIONS, TlsArgs};
+
+const BYTES_MAX: u64 = 8 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "an object with `contexts`")]
@@ -52,8 +55,12 @@ impl Contexts {
                 "{path} cannot be read: {why}. Correct it, or delete it."
             ))
         };
-        match std::fs::read(&path) {
-            Ok(bytes) => {
+        let mut bytes = Vec::new();
+        match File::open(&path).and_then(|it| it.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
+            Ok(len) if len as u64 > BYTES_MAX => {
+                Err(wrong(format!("it is longer than {BYTES_MAX} bytes")))
+            }
+            Ok(_) => {
                 let json =
                     quorate_api::text::json(&bytes).map_err(|why| wrong(format!("it {why}")))?;
                 serde_json::from_slice(&json).map_err(|why| wrong(why.to_string()))

@@ -12,9 +12,9 @@ use clap::Args;
 
 use crate::failure::Failure;
 
-/// Most bytes taken from a file or from standard input. Members refuse far smaller requests; this
+/// The largest value that is read. Members reject far smaller requests. This limit
 /// only keeps a mistaken pipe from filling the memory.
-const INPUT_BYTES_MAX: u64 = 64 << 20;
+const VALUE_MIB_MAX: u64 = 64;
 
 /// The keys a command works on.
 #[derive(Args, Debug)]
@@ -158,42 +158,41 @@ impl ValueSource {
     pub fn read(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.value_file) {
             (_, Some(path)) => read_file(path).map(Some),
-            (Some(value), None) if value == "-" => read_stdin().map(Some),
+            (Some(value), None) if value == "-" => read(None, VALUE_MIB_MAX).map(Some),
             (Some(value), None) => Ok(Some(value.as_bytes().to_vec())),
             (None, None) => Ok(None),
         }
     }
 }
 
+/// Reads a value from a file.
 pub fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
-    let wrong = |error: std::io::Error| {
-        Failure::usage(format!(
-            "file {} cannot be read: {error}. Check the path; nothing was sent.",
-            path.display()
-        ))
+    read(Some(path), VALUE_MIB_MAX)
+}
+
+/// Reads a file, or standard input if there is no path. It stops as soon as the limit is exceeded.
+pub fn read(path: Option<&Path>, mib_max: u64) -> Result<Vec<u8>, Failure> {
+    let Some(path) = path else {
+        return read_bounded(Ok(std::io::stdin().lock()), "standard input", mib_max);
     };
-    let file = std::fs::File::open(path).map_err(wrong)?;
-    read_bounded(file, &format!("file {}", path.display())).map_err(wrong)?
+    let name = format!("file {}", path.display());
+    read_bounded(std::fs::File::open(path), &name, mib_max)
 }
 
-pub fn read_stdin() -> Result<Vec<u8>, Failure> {
-    read_bounded(std::io::stdin().lock(), "standard input").map_err(|error| {
-        Failure::usage(format!(
-            "standard input cannot be read: {error}. Nothing was sent."
-        ))
-    })?
-}
-
-fn read_bounded(source: impl Read, name: &str) -> std::io::Result<Result<Vec<u8>, Failure>> {
-    let mut bytes = Vec::new();
-    source.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Ok(Err(Failure::usage(format!(
-            "{name} holds more than {} MiB, which is the limit. Check that it is the right input.",
-            INPUT_BYTES_MAX >> 20
-        ))));
-    }
-    Ok(Ok(bytes))
+fn read_bounded(
+    source: std::io::Result<impl Read>,
+    name: &str,
+    mib_max: u64,
+) -> Result<Vec<u8>, Failure> {
+    let (mut bytes, bytes_max) = (Vec::new(), mib_max << 20);
+    let why = match source.and_then(|it| it.take(bytes_max + 1).read_to_end(&mut bytes)) {
+        Ok(len) if len as u64 <= bytes_max => return Ok(bytes),
+        Ok(_) => format!(
+            "holds more than {mib_max} MiB, which is the limit. Check that it is the right input."
+        ),
+        Err(error) => format!("cannot be read: {error}. Check the path; nothing was sent."),
+    };
+    Err(Failure::usage(format!("{name} {why}")))
 }
 
 /// Reads a number that must not be negative, as revisions and limits are.
@@ -241,7 +240,7 @@ mod tests {
     #[test]
     fn an_input_beyond_the_limit_is_refused() {
         let endless = std::io::repeat(b'x');
-        let refused = read_bounded(endless, "the pipe").unwrap();
+        let refused = read_bounded(Ok(endless), "the pipe", 64);
         assert!(
             refused
                 .unwrap_err()

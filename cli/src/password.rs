@@ -5,7 +5,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::IsTerminal as _;
 
 use crate::failure::Failure;
-use crate::input::read_stdin;
+use crate::input;
 
 /// bcrypt hashes no more than this.
 const BYTES_MAX: usize = 72;
@@ -24,7 +24,7 @@ pub fn read() -> Result<String, Failure> {
         }
         typed.into_bytes()
     } else {
-        read_stdin()?
+        input::read(None, 1)?
     };
     parse(&input).map_err(|why| rejected(&why))
 }

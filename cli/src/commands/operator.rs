@@ -57,7 +57,7 @@ pub async fn run(args: OperatorArgs, common: &Common) -> Result<(), Failure> {
         }
         OperatorCommand::Check { manifest: path } => {
             let shown = path.display().to_string();
-            let text = quorate_api::text::decode(&input::read_file(&path)?)
+            let text = quorate_api::text::decode(&input::read(Some(&path), 1)?)
                 .map_err(|why| Failure::usage(format!("{shown}: {why}.")))?;
             let desired = quorate_operator::validated(&shown, &text, super::member_settings)
                 .map_err(Failure::usage)?;

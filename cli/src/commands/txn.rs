@@ -17,6 +17,9 @@ use crate::txn_script;
 
 use super::get;
 
+/// No member accepts a larger request.
+const SCRIPT_MIB_MAX: u64 = 16;
+
 /// Options of `txn`.
 #[derive(Args, Debug)]
 #[command(after_help = format!("\
@@ -42,10 +45,11 @@ pub struct TxnArgs {
 }
 
 pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
-    let (script, source) = match &args.file {
-        Some(path) => (input::read_file(path)?, path.display().to_string()),
-        None => (input::read_stdin()?, "standard input".to_owned()),
-    };
+    let script = input::read(args.file.as_deref(), SCRIPT_MIB_MAX)?;
+    let source = args
+        .file
+        .as_ref()
+        .map_or("standard input".into(), |it| it.to_string_lossy());
     let request = txn_script::parse(&script).map_err(|why| {
         Failure::usage(format!(
             "the transaction on {source} cannot be read: {why}. Nothing was sent.\n\
