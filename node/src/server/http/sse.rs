@@ -47,7 +47,8 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
             let bytes = events.map(|shared| shared.event.bytes()).sum();
             let show_all = move || {
                 let shown = batch.iter().map(|response| show(response, start));
-                shown.collect::<Result<String, _>>().map(Into::into)
+                // `concat` allocates the exact size. Spare capacity would escape the budget.
+                Ok(shown.collect::<Result<Vec<_>, _>>()?.concat().into())
             };
             let text = client
                 .unsent
