@@ -23,14 +23,25 @@ pub fn explain(error: &Error, text: &str) -> String {
              that cannot be expanded; simplify it"
                 .to_owned()
         }
-        other => hint(text, line).map_or_else(
-            || {
-                let message = UserMessageFormatter.format_message(other);
-                message.chars().take(MESSAGE_CHARS_MAX).collect()
-            },
-            str::to_owned,
-        ),
+        other => hint(text, line)
+            .or_else(|| previous_line_hint(text, line))
+            .map_or_else(
+                || {
+                    let message = UserMessageFormatter.format_message(other);
+                    message.chars().take(MESSAGE_CHARS_MAX).collect()
+                },
+                str::to_owned,
+            ),
     }
+}
+
+/// The parser notices a no-break space after a colon only on the next line.
+fn previous_line_hint(text: &str, line: u64) -> Option<&'static str> {
+    let previous = text
+        .lines()
+        .nth(usize::try_from(line).ok()?.checked_sub(2)?)?;
+    let hint = "the previous line has a no-break space; replace it with an ordinary space";
+    previous.contains(":\u{a0}").then_some(hint)
 }
 
 /// Names a character in a line (counted from 1) that looks like YAML syntax but is not.

@@ -141,6 +141,7 @@ impl Evidence {
 
     pub fn warnings(&self) -> impl Iterator<Item = &'static str> {
         let all = [
+            (self.records == 0, "the input has no keys"),
             (
                 self.is_partial || self.records < self.counted,
                 "the input has fewer keys than its query matched",
