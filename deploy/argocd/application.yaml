@@ -1,4 +1,5 @@
-# The operator, from its chart. Set repoURL to where you keep this repository, and the image to yours.
+# Installs the operator from its chart. Set `repoURL` to your copy of this repository, and `image` to
+# your image. See docs/integrations.md.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
 metadata:
@@ -18,6 +19,6 @@ spec:
     server: https://kubernetes.default.svc
     namespace: quorate-system
   syncPolicy:
-    # Without `prune`: the definition of KvCluster would take every cluster along.
+    # Do not add `prune`: deleting the KvCluster CRD deletes every cluster.
     automated: {selfHeal: true}
     syncOptions: [CreateNamespace=true, ServerSideApply=true]

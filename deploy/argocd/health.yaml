@@ -1,4 +1,4 @@
-# Teaches Argo CD when a KvCluster is healthy:
+# Adds a health check for KvCluster to Argo CD:
 #   kubectl -n argocd patch configmap argocd-cm --type=merge --patch-file deploy/argocd/health.yaml
 data:
   resource.customizations.health.quorate.dev_KvCluster: |

@@ -1,4 +1,5 @@
-# The operator, then your clusters. Set url to where you keep this repository, and the image to yours.
+# Installs the operator, then applies your clusters. Set `url` to your copy of this repository, and
+# `image` to your image. See docs/integrations.md.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: GitRepository
 metadata:
@@ -17,11 +18,15 @@ metadata:
 spec:
   releaseName: quorate
   targetNamespace: quorate-system
+  # Store the release where `helm -n quorate-system` looks for it.
+  storageNamespace: quorate-system
   interval: 1h
   install: {createNamespace: true}
   chart:
     spec:
       chart: charts/quorate-operator
+      # Upgrade on every new commit. By default, Flux upgrades only when the chart version changes.
+      reconcileStrategy: Revision
       sourceRef: {kind: GitRepository, name: quorate}
   values:
     image: {repository: quorate/quorate}
@@ -35,10 +40,10 @@ spec:
   sourceRef: {kind: GitRepository, name: flux-system}
   path: ./kvclusters
   interval: 10m
-  # Until the definition of KvCluster is there.
+  # Applying fails until the HelmRelease has installed the KvCluster CRD.
   retryInterval: 30s
-  # A file that is deleted by mistake must not stop a store.
+  # Keep a cluster running if its file is deleted by mistake.
   prune: false
-  # The conditions of a KvCluster are those that Flux waits for.
+  # Wait until every KvCluster is Ready.
   wait: true
   timeout: 15m
