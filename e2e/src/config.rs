@@ -1,9 +1,9 @@
 //! The run's configuration files, made from the texts in `assets/`.
 
-use crate::network::{NODE_ADDRESS, POD_RANGE};
 use crate::packages::CNI_FOLDER;
 use crate::run::Run;
 use crate::shell_in;
+use crate::topology::{ASSIGNED_ID, Node, Topology};
 use anyhow::{Context, Result};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -11,6 +11,13 @@ use std::os::unix::fs::PermissionsExt;
 /// Path inside the run's folder, and text.
 const FILES: &[(&str, &str)] = &[
     ("kubeconfig", include_str!("assets/kubeconfig.yaml")),
+    ("coredns/Corefile", include_str!("assets/Corefile")),
+    ("storage.yaml", include_str!("assets/storage.yaml")),
+    ("user-ids.yaml", include_str!("assets/user-ids.yaml")),
+];
+
+/// Path inside the directory of each node, and text.
+const NODE_FILES: &[(&str, &str)] = &[
     (
         "containerd/config.toml",
         include_str!("assets/containerd.toml"),
@@ -20,22 +27,26 @@ const FILES: &[(&str, &str)] = &[
         include_str!("assets/network.conflist"),
     ),
     ("kubelet/config.yaml", include_str!("assets/kubelet.yaml")),
-    ("coredns/Corefile", include_str!("assets/Corefile")),
-    ("storage.yaml", include_str!("assets/storage.yaml")),
 ];
 
 /// Writes all files, a fresh administrator's token and the key that signs service accounts.
-pub fn write(run: &Run) -> Result<()> {
-    for folder in ["certs", "etcd", "tmp", "volumes", "pods"] {
+pub fn write(run: &Run, topology: Topology) -> Result<()> {
+    for folder in ["certs", "etcd", "tmp", "volumes"] {
         std::fs::create_dir_all(run.join(folder))?;
     }
     // etcd warns about a folder that others can read.
     std::fs::set_permissions(run.join("etcd"), std::fs::Permissions::from_mode(0o700))?;
     let token = random_token()?;
-    for (name, text) in FILES {
-        let path = run.join(name);
+    let shared = FILES
+        .iter()
+        .map(|(name, text)| (run.join(name), Node::FIRST, text));
+    let of_nodes = topology.nodes().flat_map(|node| {
+        let files = NODE_FILES.iter();
+        files.map(move |(name, text)| (run.node(node).join(name), node, text))
+    });
+    for (path, node, text) in shared.chain(of_nodes) {
         std::fs::create_dir_all(path.parent().context("a path inside the run's folder")?)?;
-        std::fs::write(&path, filled(text, run, &token))
+        std::fs::write(&path, filled(text, run, (topology, node), &token))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     std::fs::write(
@@ -57,11 +68,20 @@ pub fn write(run: &Run) -> Result<()> {
     shell_in("openssl", &args)
 }
 
-fn filled(text: &str, run: &Run, token: &str) -> String {
+fn filled(text: &str, run: &Run, (topology, node): (Topology, Node), token: &str) -> String {
+    let family = topology.primary();
+    let first = Node::FIRST.address(family);
+    let ranges = topology.each(|it| format!(r#"[{{"subnet": "{}"}}]"#, node.pods(it)));
+    let routes = topology.each(|it| format!(r#"{{"dst": "{}"}}"#, it.choose("0.0.0.0/0", "::/0")));
     text.replace("{{RUN}}", &run.shown())
-        .replace("{{CGROUP}}", &run.cgroup())
-        .replace("{{NODE}}", NODE_ADDRESS)
-        .replace("{{POD_RANGE}}", POD_RANGE)
+        .replace("{{NODE_DIR}}", &run.node(node).to_string_lossy())
+        .replace("{{CGROUP}}", &run.cgroup_of(node))
+        .replace("{{NODE}}", &node.address(family))
+        .replace("{{FIRST}}", &first)
+        .replace("{{API}}", &family.choose(&first, format!("[{first}]")))
+        .replace("{{POD_RANGES}}", &ranges)
+        .replace("{{ROUTES}}", &routes)
+        .replace("{{ID}}", &ASSIGNED_ID.to_string())
         .replace("{{CNI}}", CNI_FOLDER)
         .replace("{{TOKEN}}", token)
 }
@@ -79,8 +99,8 @@ mod tests {
     #[test]
     fn no_placeholder_is_left_unfilled() {
         let run = Run::named("x").expect("a usable name");
-        for (name, text) in FILES {
-            let filled = filled(text, &run, "secret");
+        for (name, text) in FILES.iter().chain(NODE_FILES) {
+            let filled = filled(text, &run, (Topology::default(), Node::FIRST), "secret");
             assert!(!filled.contains("{{"), "{name}:\n{filled}");
         }
     }

@@ -66,6 +66,9 @@ fn hold_until_end(run: &Run) -> Result<()> {
 fn prepare(run: &Run) -> Result<(UnixListener, Child)> {
     let listener = UnixListener::bind(run.control()).context("cannot listen for the end")?;
     cgroups::create(&run.cgroup())?;
+    for node in run.options()?.topology.nodes() {
+        cgroups::create(&run.cgroup_of(node))?;
+    }
     Ok((listener, start_first_process(run)?))
 }
 

@@ -114,8 +114,8 @@ pub fn supervise(run: &Run) -> Result<()> {
 
 fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
     let options = run.options()?;
-    network::configure()?;
-    config::write(run)?;
+    network::configure(options.topology)?;
+    config::write(run, options.topology)?;
     processes.start_api(&options)?;
     load_images(run)?;
     let kubectl = options.bin.join("kubectl");
@@ -139,15 +139,26 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
     wait::until("storage classes are accepted", READY_MAX, || {
         kubectl(&["apply", "-f", &storage.to_string_lossy()])
     })?;
-    wait::try_until("the node is Ready", READY_MAX, || {
-        processes.all_run()?;
-        Ok(kubectl(&[
-            "wait",
-            "--for=condition=Ready",
-            "node/node-1",
-            "--timeout=5s",
-        ]))
-    })?;
+    if options.topology.assign_user_ids {
+        let policies = run.join("user-ids.yaml");
+        wait::until("the admission policies are accepted", READY_MAX, || {
+            kubectl(&["apply", "-f", &policies.to_string_lossy()])
+        })?;
+    }
+    // One at a time, because all kubelets recreate the same socket for device plugins.
+    for node in options.topology.nodes() {
+        processes.start_node(&options, node)?;
+        let node = format!("node/{}", node.name());
+        wait::try_until(&format!("{node} is Ready"), READY_MAX, || {
+            processes.all_run()?;
+            Ok(kubectl(&[
+                "wait",
+                "--for=condition=Ready",
+                &node,
+                "--timeout=5s",
+            ]))
+        })?;
+    }
     // Every pod is given this account's token.
     wait::until("the default service account exists", READY_MAX, || {
         kubectl(&["get", "serviceaccount", "default"])
@@ -157,11 +168,13 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
 /// Loads the placeholder image and those of the user, while the API server starts.
 fn load_images(run: &Run) -> Result<()> {
     let options = run.options()?;
-    let socket = run.containerd();
-    let socket = socket.to_string_lossy();
-    wait::until("containerd answers", READY_MAX, || {
-        Path::new(&*socket).exists() && shell_in("ctr", &["-a", &socket, "version"]).is_ok()
-    })?;
+    for node in options.topology.nodes() {
+        let socket = run.containerd(node);
+        let socket = socket.to_string_lossy();
+        wait::until("containerd answers", READY_MAX, || {
+            Path::new(&*socket).exists() && shell_in("ctr", &["-a", &socket, "version"]).is_ok()
+        })?;
+    }
     let pause = run.join("pause.tar");
     let placeholder = archive::Image {
         name: "localhost/pause:1".to_owned(),
@@ -176,17 +189,26 @@ fn load_images(run: &Run) -> Result<()> {
     };
     archive::write(&placeholder, &pause)?;
     for path in std::iter::once(&pause).chain(&options.images) {
-        import(&socket, path)?;
+        import(run, path)?;
     }
     Ok(())
 }
 
-/// Loads one archive into the namespace of containerd that the kubelet uses.
-pub fn import(socket: &str, path: &Path) -> Result<()> {
+/// Loads one archive into the container runtime of every node.
+pub fn import(run: &Run, path: &Path) -> Result<()> {
     let path = path.to_string_lossy();
-    shell_in(
-        "ctr",
-        &["-a", socket, "-n", "k8s.io", "images", "import", &path],
-    )
-    .with_context(|| format!("cannot load the image {path}"))
+    for node in run.options()?.topology.nodes() {
+        let socket = run.containerd(node);
+        let args = [
+            "-a",
+            &socket.to_string_lossy(),
+            "-n",
+            "k8s.io",
+            "images",
+            "import",
+            &path,
+        ];
+        shell_in("ctr", &args).with_context(|| format!("cannot load the image {path}"))?;
+    }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! The Kubernetes cluster that a scenario runs on: commands in its network, kubectl, images.
 
 use crate::inside;
-use crate::run::{FirstProcess, Run};
+use crate::run::{FirstProcess, Options, Run};
+use crate::topology::Topology;
 use anyhow::{Context, Result, bail};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
@@ -18,6 +19,7 @@ pub struct Kube {
     local: Option<(Run, FirstProcess)>,
     kubeconfig: PathBuf,
     path: String,
+    pub topology: Topology,
 }
 
 impl Kube {
@@ -25,12 +27,13 @@ impl Kube {
     pub fn attach(run: &Run) -> Result<Self> {
         let first = run.first_process().filter(FirstProcess::is_alive);
         let first = first.with_context(|| format!("{} is not running", run.name()))?;
-        let bin = run.options()?.bin;
+        let Options { bin, topology, .. } = run.options()?;
         let path = std::env::var("PATH").unwrap_or_default();
         Ok(Self {
             local: Some((run.clone(), first)),
             kubeconfig: run.kubeconfig(),
             path: format!("{}:{path}", bin.display()),
+            topology,
         })
     }
 
@@ -43,6 +46,7 @@ impl Kube {
             local: None,
             kubeconfig,
             path: std::env::var("PATH").unwrap_or_default(),
+            topology: Topology::default(),
         })
     }
 
@@ -171,6 +175,6 @@ impl Kube {
     }
 
     pub fn load(&self, archive: &Path) -> Result<()> {
-        inside::import(&self.run().containerd().to_string_lossy(), archive)
+        inside::import(self.run(), archive)
     }
 }

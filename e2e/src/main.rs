@@ -1,5 +1,5 @@
-//! What `cargo xtask kube` and `cargo xtask image` start: a real one-node Kubernetes on this
-//! machine, the scenarios that run on it, and the container image that they need.
+//! What `cargo xtask kube` and `cargo xtask image` start: a real Kubernetes on this machine,
+//! the scenarios that run on it, and the container image that they need.
 //!
 //! The control plane, a kubelet with containerd, DNS and volumes, in a network, process and mount
 //! namespace of its own: several runs exist side by side, nothing leads out of them, and nothing of
@@ -9,8 +9,7 @@
 //! (`inside`), which starts the supervisor (`inside`), which starts the `processes`. Each of them
 //! ends when the one before it does.
 //!
-//! It has not: a second node, enforcement of network policies, load balancers, a way to pull
-//! images.
+//! It does not enforce network policies, has no load balancers, and cannot pull images.
 
 mod build;
 mod cgroups;
@@ -27,6 +26,7 @@ mod processes;
 mod provisioner;
 mod run;
 mod scenarios;
+mod topology;
 mod traces;
 mod up;
 mod versions;
@@ -45,7 +45,7 @@ use std::time::Duration;
 enum Cli {
     /// Builds the container image without a registry, as the Dockerfile does.
     Image(image::Options),
-    /// A real one-node Kubernetes in namespaces of its own, and the tests that need one.
+    /// A real Kubernetes in namespaces of its own, and the tests that need one.
     Kube {
         #[command(subcommand)]
         command: KubeCommand,

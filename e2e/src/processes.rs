@@ -1,20 +1,21 @@
 //! The processes of the run, inside its namespaces: their command lines, starting, restarting.
 
-use crate::network::{NODE_ADDRESS, POD_RANGE, SERVICE_RANGE};
 use crate::run::{Options, Run};
+use crate::topology::{Family, Node};
 use anyhow::{Context, Result, bail};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 /// Loopback port on which the API is served without TLS and credentials, inside the namespace only.
 pub const PLAIN_API_PORT: u16 = 8001;
-pub const NODE_NAME: &str = "node-1";
 
 /// Names and client ports of the members, when the store is Quorate. Peers use the next port.
 pub const MEMBERS: [(&str, u16); 3] = [("store-0", 2379), ("store-1", 2389), ("store-2", 2399)];
 
 struct Spec {
-    name: &'static str,
+    name: String,
+    /// The node that it belongs to, or `None` for the control plane.
+    node: Option<Node>,
     program: PathBuf,
     args: Vec<String>,
     /// What is added to them from its second start on.
@@ -35,7 +36,7 @@ impl Processes {
         }
     }
 
-    /// Starts what the API needs: its store, itself, and the container runtime beside it.
+    /// Starts what the API needs: its store, itself, and the container runtimes.
     pub fn start_api(&mut self, options: &Options) -> Result<()> {
         if options.on_quorate {
             for member in MEMBERS {
@@ -45,22 +46,21 @@ impl Processes {
             self.start(etcd(&self.run, options))?;
         }
         self.start(api_server(&self.run, options))?;
-        self.start(containerd(&self.run))
+        let mut nodes = options.topology.nodes();
+        nodes.try_for_each(|node| self.start(containerd(&self.run, node)))
     }
 
-    /// Starts all others; the API answers by now.
+    /// Starts the rest of the control plane. The API server must respond by now.
     pub fn start_rest(&mut self, options: &Options) -> Result<()> {
-        for make in [
-            controller_manager,
-            scheduler,
-            kubelet,
-            kube_proxy,
-            coredns,
-            plain_api,
-        ] {
+        for make in [controller_manager, scheduler, coredns, plain_api] {
             self.start(make(&self.run, options))?;
         }
         Ok(())
+    }
+
+    pub fn start_node(&mut self, options: &Options, node: Node) -> Result<()> {
+        self.start(kubelet(&self.run, options, node))?;
+        self.start(kube_proxy(&self.run, options, node))
     }
 
     /// Fails when one of them has ended: while the run comes up, none may.
@@ -73,10 +73,16 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts again whatever has ended, and says so on standard error.
+    /// Restarts the processes that have exited, and kills those of a node that is powered off.
     pub fn restart_ended(&mut self) -> Result<()> {
         for (spec, child) in &mut self.running {
-            if let Some(status) = child.try_wait()? {
+            if spec
+                .node
+                .is_some_and(|node| self.run.power_off(node).exists())
+            {
+                child.kill()?;
+                child.wait()?;
+            } else if let Some(status) = child.try_wait()? {
                 eprintln!("{} ended with {status}: starting it again", spec.name);
                 spec.args.extend(spec.again.take().map(str::to_owned));
                 *child = spawn(&self.run, spec)?;
@@ -96,8 +102,13 @@ fn spawn(run: &Run, spec: &Spec) -> Result<Child> {
     let log = std::fs::OpenOptions::new()
         .create(true)
         .append(true)
-        .open(run.log(spec.name))?;
-    Command::new(&spec.program)
+        .open(run.log(&spec.name))?;
+    let mut command = Command::new(&spec.program);
+    if let Some(namespace) = spec.node.and_then(Node::namespace) {
+        command = Command::new("nsenter");
+        command.arg(format!("--net={namespace}")).arg(&spec.program);
+    }
+    command
         .args(&spec.args)
         .env("HOME", run.path())
         .env("TMPDIR", run.join("tmp"))
@@ -111,10 +122,19 @@ fn spawn(run: &Run, spec: &Spec) -> Result<Child> {
 
 fn spec(name: &'static str, program: PathBuf, args: &[String]) -> Spec {
     Spec {
-        name,
+        name: name.to_owned(),
+        node: None,
         program,
         args: args.to_vec(),
         again: None,
+    }
+}
+
+fn on_node(node: Node, spec: Spec) -> Spec {
+    Spec {
+        name: format!("{}-{}", spec.name, node.name()),
+        node: Some(node),
+        ..spec
     }
 }
 
@@ -163,14 +183,20 @@ fn api_server(run: &Run, options: &Options) -> Spec {
     } else {
         &options.etcd_servers
     };
-    let folder = run.shown();
+    let (folder, topology) = (run.shown(), options.topology);
     let mut args = vec![
         format!("--etcd-servers={store}"),
-        format!("--advertise-address={NODE_ADDRESS}"),
+        format!(
+            "--advertise-address={}",
+            Node::FIRST.address(topology.primary())
+        ),
         "--bind-address=0.0.0.0".to_owned(),
         "--secure-port=6443".to_owned(),
         format!("--cert-dir={folder}/certs"),
-        format!("--service-cluster-ip-range={SERVICE_RANGE}"),
+        format!(
+            "--service-cluster-ip-range={}",
+            topology.each(Family::services)
+        ),
         format!("--service-account-key-file={folder}/certs/service-accounts.key"),
         format!("--service-account-signing-key-file={folder}/certs/service-accounts.key"),
         "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
@@ -182,6 +208,10 @@ fn api_server(run: &Run, options: &Options) -> Spec {
         // The end of a run is no reason to wait.
         "--shutdown-delay-duration=0s".to_owned(),
     ];
+    if topology.assign_user_ids {
+        args.push("--feature-gates=MutatingAdmissionPolicy=true".to_owned());
+        args.push("--runtime-config=admissionregistration.k8s.io/v1beta1=true".to_owned());
+    }
     if options.on_quorate {
         // So that the store compacts within a scenario, and itself serves one resource's lists.
         args.push("--etcd-compaction-interval=20s".to_owned());
@@ -217,37 +247,48 @@ fn scheduler(run: &Run, options: &Options) -> Spec {
     spec("kube-scheduler", options.bin.join("kube-scheduler"), &args)
 }
 
-fn containerd(run: &Run) -> Spec {
-    let args = [format!("--config={}/containerd/config.toml", run.shown())];
-    spec("containerd", PathBuf::from("containerd"), &args)
+fn containerd(run: &Run, node: Node) -> Spec {
+    let args = [format!(
+        "--config={}/containerd/config.toml",
+        run.node(node).display()
+    )];
+    on_node(node, spec("containerd", PathBuf::from("containerd"), &args))
 }
 
-fn kubelet(run: &Run, options: &Options) -> Spec {
-    let folder = run.shown();
+fn kubelet(run: &Run, options: &Options, node: Node) -> Spec {
+    let (folder, name) = (run.node(node).display().to_string(), node.name());
+    let mut labels = format!("kubernetes.io/hostname={}", Node::hostname(&name));
+    if options.topology.extra_nodes > 0 {
+        labels.push_str(&format!(",topology.kubernetes.io/zone=zone-of-{name}"));
+    }
     let args = [
         format!("--config={folder}/kubelet/config.yaml"),
-        format!("--kubeconfig={folder}/kubeconfig"),
+        format!("--kubeconfig={}", run.kubeconfig().display()),
         format!("--root-dir={folder}/kubelet/root"),
         format!("--cert-dir={folder}/kubelet/certs"),
-        format!("--hostname-override={NODE_NAME}"),
-        format!("--node-ip={NODE_ADDRESS}"),
+        format!("--hostname-override={name}"),
+        format!("--node-ip={}", options.topology.each(|it| node.address(it))),
+        format!("--node-labels={labels}"),
     ];
-    spec("kubelet", options.bin.join("kubelet"), &args)
+    on_node(node, spec("kubelet", options.bin.join("kubelet"), &args))
 }
 
-fn kube_proxy(run: &Run, options: &Options) -> Spec {
+fn kube_proxy(run: &Run, options: &Options, node: Node) -> Spec {
     let args = [
         format!("--kubeconfig={}", run.kubeconfig().display()),
         "--proxy-mode=iptables".to_owned(),
-        format!("--hostname-override={NODE_NAME}"),
-        format!("--cluster-cidr={POD_RANGE}"),
+        format!("--hostname-override={}", node.name()),
+        format!("--cluster-cidr={}", options.topology.each(Family::all_pods)),
         // These settings are the whole machine's, not the namespace's: leave them alone.
         "--conntrack-max-per-core=0".to_owned(),
         "--conntrack-min=0".to_owned(),
         "--conntrack-tcp-timeout-established=0".to_owned(),
         "--conntrack-tcp-timeout-close-wait=0".to_owned(),
     ];
-    spec("kube-proxy", options.bin.join("kube-proxy"), &args)
+    on_node(
+        node,
+        spec("kube-proxy", options.bin.join("kube-proxy"), &args),
+    )
 }
 
 fn coredns(run: &Run, options: &Options) -> Spec {

@@ -6,8 +6,9 @@
 //! and goes with it. Asks the API five times a second over the plain port inside the namespace.
 //! Decisions are pure (`for_claim`, `for_volume`), effects follow.
 
-use crate::processes::{NODE_NAME, PLAIN_API_PORT};
+use crate::processes::PLAIN_API_PORT;
 use crate::run::Run;
+use crate::topology::Node;
 use anyhow::{Context, Result, bail};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 use serde_json::{Value, json};
@@ -110,6 +111,8 @@ fn for_claim(claim: &Value, class: &Value, folder: &Path) -> Option<Action> {
 
 fn volume_for(claim: &Value, class: &Value, name: &str, path: &str) -> Value {
     let meta = &claim["metadata"];
+    let selected = meta["annotations"]["volume.kubernetes.io/selected-node"].as_str();
+    let host = Node::hostname(selected.unwrap_or(&Node::FIRST.name()));
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -124,7 +127,7 @@ fn volume_for(claim: &Value, class: &Value, name: &str, path: &str) -> Value {
             "storageClassName": class["metadata"]["name"],
             "local": {"path": path},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
-                {"key": "kubernetes.io/hostname", "operator": "In", "values": [NODE_NAME]},
+                {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]},
             ]}]}},
             "claimRef": {
                 "apiVersion": "v1",

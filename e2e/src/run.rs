@@ -4,6 +4,7 @@
 //! The folder's name is the run's name. Several runs exist side by side; whoever creates the folder
 //! owns it. Must not know: what the processes are.
 
+use crate::topology::{Node, Topology};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ pub struct Options {
     pub on_quorate: bool,
     pub images: Vec<PathBuf>,
     pub bin: PathBuf,
+    pub topology: Topology,
 }
 
 /// The first process of the run's namespaces, as the host sees it.
@@ -163,8 +165,23 @@ impl Run {
         self.join("log").join(format!("{process}.log"))
     }
 
-    pub fn containerd(&self) -> PathBuf {
-        self.join("containerd/c.sock")
+    /// Returns the directory of a node's kubelet and container runtime.
+    pub fn node(&self, node: Node) -> PathBuf {
+        self.join(&node.name())
+    }
+
+    pub fn containerd(&self, node: Node) -> PathBuf {
+        self.node(node).join("containerd/c.sock")
+    }
+
+    /// Returns the file that keeps a node's processes stopped while it exists.
+    pub fn power_off(&self, node: Node) -> PathBuf {
+        self.node(node).join("off")
+    }
+
+    /// Returns the control group of a node's pods.
+    pub fn cgroup_of(&self, node: Node) -> String {
+        format!("{}/{}", self.cgroup(), node.name())
     }
 
     /// Name of the run's control group in every hierarchy.

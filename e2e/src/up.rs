@@ -3,6 +3,7 @@
 use crate::holder::STAY;
 use crate::kube::Kube;
 use crate::run::{self, Run};
+use crate::topology::Topology;
 use crate::{build, poll, preflight};
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -31,6 +32,8 @@ pub struct Options {
     /// Three members of this `quorate` program are the store behind the API server.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "etcd_servers")]
     pub store: Option<PathBuf>,
+    #[command(flatten)]
+    pub topology: Topology,
 }
 
 /// A run that ends with this value, or with this process.
@@ -141,6 +144,7 @@ fn prepare(run: &Run, options: &Options, bin: PathBuf) -> Result<()> {
         on_quorate: options.store.is_some(),
         images,
         bin,
+        topology: options.topology,
     })?;
     std::fs::copy("/proc/self/exe", run.join("e2e")).context("cannot copy this program")?;
     Ok(())

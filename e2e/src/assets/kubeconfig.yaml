@@ -3,7 +3,7 @@ kind: Config
 clusters:
 - name: e2e
   cluster:
-    server: https://{{NODE}}:6443
+    server: https://{{API}}:6443
     certificate-authority: {{RUN}}/certs/apiserver.crt
 users:
 - name: admin

@@ -5,13 +5,13 @@ authentication:
   anonymous: {enabled: true}
   webhook: {enabled: false}
 authorization: {mode: AlwaysAllow}
-address: {{NODE}}
+address: "{{NODE}}"
 cgroupDriver: cgroupfs
 cgroupRoot: /{{CGROUP}}
 cgroupsPerQOS: true
-clusterDNS: ["{{NODE}}"]
+clusterDNS: ["{{FIRST}}"]
 clusterDomain: cluster.local
-containerRuntimeEndpoint: unix://{{RUN}}/containerd/c.sock
+containerRuntimeEndpoint: unix://{{NODE_DIR}}/containerd/c.sock
 enforceNodeAllocatable: []
 evictionHard: {memory.available: 100Mi, nodefs.available: 1%, imagefs.available: 1%}
 failCgroupV1: false
@@ -19,10 +19,10 @@ failSwapOn: false
 imageMaximumGCAge: 0s
 localStorageCapacityIsolation: false
 maxPods: 200
-podLogsDir: {{RUN}}/pods
+podLogsDir: {{NODE_DIR}}/pods
 registerWithTaints: []
 resolvConf: ""
 serializeImagePulls: false
 # Mounted Secrets are looked at every few seconds, so that a change of certificates takes no minutes.
 syncFrequency: 10s
-volumePluginDir: {{RUN}}/kubelet/plugins
+volumePluginDir: {{NODE_DIR}}/kubelet/plugins

@@ -30,3 +30,10 @@ provisioner: e2e.quorate.dev
 parameters: {size: enforced}
 allowVolumeExpansion: true
 reclaimPolicy: Delete
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: retained}
+provisioner: e2e.quorate.dev
+reclaimPolicy: Retain
+volumeBindingMode: WaitForFirstConsumer

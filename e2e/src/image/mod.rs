@@ -102,9 +102,7 @@ pub fn build(options: &Options) -> Result<PathBuf> {
     let version = version()?;
     let output = match &options.output {
         Some(path) => path.clone(),
-        None => shell::target()
-            .join("image")
-            .join(format!("quorate-{version}.tar")),
+        None => default_archive()?,
     };
     let name = options
         .name
@@ -200,6 +198,11 @@ fn host_target() -> Result<String> {
         .find_map(|line| line.strip_prefix("host: "))
         .map(str::to_owned)
         .context("rustc names no host")
+}
+
+/// Returns where `build` writes the archive by default.
+pub fn default_archive() -> Result<PathBuf> {
+    Ok(shell::target().join(format!("image/quorate-{}.tar", version()?)))
 }
 
 /// The version of the workspace, which is the image's tag.

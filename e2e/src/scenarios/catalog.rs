@@ -1,8 +1,9 @@
 //! The list of scenarios, and which of them CI runs for a commit.
 
 use super::{
-    cel, chaos, cleanup, diagnostics, fleet, full, install, leave, life, manifests, manual,
-    mishaps, objects, plugin, production, recover, release, store, switch, tls, upgrade, users,
+    cel, chaos, cleanup, diagnostics, fields, fleet, full, install, leave, life, manifests, manual,
+    mishaps, namespace, nodes, objects, platforms, plugin, production, recover, release, store,
+    switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -199,6 +200,42 @@ pub const LONG: &[Scenario] = &[
         run: full::volumes,
     },
     Scenario {
+        name: "fields",
+        shows: "node ports, extra names, sidecars and PVC labels work, and a cluster without memory hibernates",
+        needs: Needs::Operator,
+        run: fields::in_effect,
+    },
+    Scenario {
+        name: "namespace",
+        shows: "deletion protection covers PVCs and namespace, and the manual recovers a deleted namespace",
+        needs: Needs::Operator,
+        run: namespace::deleted,
+    },
+    Scenario {
+        name: "nodes",
+        shows: "on three nodes, drains, a lost node, another fsGroup and another StorageClass lose nothing",
+        needs: Needs::Image,
+        run: nodes::three_nodes,
+    },
+    Scenario {
+        name: "ipv6",
+        shows: "the chart installs and a cluster scales on an IPv6-only Kubernetes",
+        needs: Needs::Image,
+        run: platforms::ipv6,
+    },
+    Scenario {
+        name: "dual-stack",
+        shows: "a cluster serves both families of a dual-stack Service",
+        needs: Needs::Image,
+        run: platforms::dual_stack,
+    },
+    Scenario {
+        name: "assigned-ids",
+        shows: "the chart installs and a cluster scales where the platform assigns user IDs",
+        needs: Needs::Image,
+        run: platforms::assigned_user_ids,
+    },
+    Scenario {
         name: "release",
         shows: "a cluster of the latest release is upgraded with Helm and rolled back under writes",
         needs: Needs::Operator,
@@ -234,12 +271,15 @@ const SHORT_GROUPS: [&[&str]; 3] = [
 ];
 
 /// Every fourth commit adds one of these groups.
-const LONG_GROUPS: [&[&str]; 5] = [
+const LONG_GROUPS: [&[&str]; 8] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
     &["hundred"],
     &["fleet"],
     &["store"],
+    &["nodes"],
+    &["ipv6", "assigned-ids"],
+    &["fields", "namespace", "dual-stack"],
 ];
 
 /// Only the nightly command runs these, because they also build a released commit.
@@ -276,7 +316,8 @@ mod tests {
         .concat();
         assert_eq!(BTreeSet::from_iter(scheduled), existing);
         for scenario in all() {
-            let runs = (0..20).any(|rotation| is_in_rotation(scenario, rotation));
+            let runs =
+                (0..4 * LONG_GROUPS.len()).any(|rotation| is_in_rotation(scenario, rotation));
             assert_eq!(runs, !NIGHTLY.contains(&scenario.name), "{}", scenario.name);
         }
         assert!(PORTABLE.iter().all(|name| existing.contains(name)));

@@ -1,10 +1,19 @@
-//! Every CEL rule of the CRD, tried on a real API server: what it lets pass and what it refuses.
+//! Every CEL rule of the CRD, tried on a real API server: what it accepts and what it rejects.
+//! `quorate operator check` must give the same verdict on every new object.
 
 use super::cel_cases::{Before, CASES, Case};
+use super::cel_fields;
 use super::{Kube, in_namespace, manifests};
+use crate::image;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+fn cases() -> impl Iterator<Item = &'static Case> {
+    CASES.iter().chain(cel_fields::CASES)
+}
 
 /// Tries every case, and looks for rules without one.
 pub fn rules(kube: &Kube) -> Result<()> {
@@ -12,13 +21,29 @@ pub fn rules(kube: &Kube) -> Result<()> {
     let crd = kube.json(&["get", "crd", manifests::CRD_NAME])?;
     let mut wrong = without_case(&crd);
     in_namespace(kube, "cel", |namespace| {
-        for case in CASES {
+        for case in cases() {
             if let Err(error) = check(kube, namespace, case) {
                 wrong.push(format!(
                     "{} ({:?}): {error:#}",
                     shown(case.at),
                     case.message
                 ));
+            }
+        }
+        let program = image::program_of_the_tests()?.0;
+        let new = cases().filter(|case| case.before.is_none());
+        let known = new.flat_map(|case| [(case.accepted, true), (case.refused, false)]);
+        for (patch, is_valid) in known.chain(cel_fields::SCHEMA.iter().copied()) {
+            if passes_check(&program, &patched(patch)?)? != is_valid {
+                wrong.push(format!(
+                    "`operator check` disagrees with the API server on {patch}"
+                ));
+            }
+        }
+        for (patch, is_valid) in cel_fields::SCHEMA {
+            let refusal = try_create(kube, namespace, &patched(patch)?)?;
+            if refusal.is_none() != *is_valid {
+                wrong.push(format!("{patch}: {refusal:?}"));
             }
         }
         Ok(())
@@ -28,9 +53,19 @@ pub fn rules(kube: &Kube) -> Result<()> {
     }
     println!(
         "  {} rules, one object accepted and one refused each",
-        CASES.len()
+        cases().count()
     );
     Ok(())
+}
+
+fn passes_check(program: &Path, object: &Value) -> Result<bool> {
+    let mut check = Command::new(program);
+    check
+        .args(["operator", "check", "/dev/stdin"])
+        .stdin(Stdio::piped());
+    let mut check = check.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    serde_json::to_writer(check.stdin.take().context("a pipe")?, object)?;
+    Ok(check.wait()?.success())
 }
 
 fn shown(path: &str) -> &str {
@@ -186,14 +221,14 @@ fn without_case(crd: &Value) -> Vec<String> {
     }
     let mut wrong = Vec::new();
     for (at, message) in &rules {
-        if !CASES.iter().any(|case| covers(case, at, message)) {
+        if !cases().any(|case| covers(case, at, message)) {
             wrong.push(format!(
                 "{} ({message:?}): no case tries this rule",
                 shown(at)
             ));
         }
     }
-    for case in CASES {
+    for case in cases() {
         if !rules.iter().any(|(at, message)| covers(case, at, message)) {
             wrong.push(format!(
                 "{} ({:?}): a case of a rule that is not there",
@@ -239,7 +274,7 @@ mod tests {
 
     #[test]
     fn every_case_is_a_patch_and_its_two_sides_differ() {
-        for case in CASES {
+        for case in cases() {
             let (accepted, refused) = (patched(case.accepted), patched(case.refused));
             assert_ne!(
                 accepted.expect("JSON"),
@@ -265,7 +300,7 @@ mod tests {
         assert!(found[0].contains("spec.things[]"), "{found:?}");
         assert!(found[0].contains("no case tries this rule"), "{found:?}");
         // All cases, for which this schema has no rule, are reported as well.
-        assert_eq!(found.len(), 1 + CASES.len());
+        assert_eq!(found.len(), 1 + cases().count());
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub struct Before {
     pub status: &'static str,
 }
 
-const fn new(
+pub const fn new(
     at: &'static str,
     message: &'static str,
     accepted: &'static str,
@@ -146,13 +146,6 @@ pub const CASES: &[Case] = &[
     ),
     change(
         "spec.storage",
-        "storageClassName cannot be changed",
-        spec(r#"{"spec":{"storage":{"storageClassName":"standard"}}}"#),
-        r#"{"spec":{"storage":{"size":"20Gi"}}}"#,
-        r#"{"spec":{"storage":{"storageClassName":"other"}}}"#,
-    ),
-    change(
-        "spec.storage",
         "accessMode cannot be changed",
         spec(r#"{"spec":{"storage":{"accessMode":"ReadWriteOnce"}}}"#),
         r#"{"spec":{"storage":{"size":"20Gi"}}}"#,
@@ -253,7 +246,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.podMetadata.labels",
-        "reserved prefix",
+        "the operator reserves the prefix",
         r#"{"spec":{"podMetadata":{"labels":{"team":"a"}}}}"#,
         r#"{"spec":{"podMetadata":{"labels":{"app.kubernetes.io/name":"a"}}}}"#,
     ),
@@ -283,7 +276,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.podMetadata.annotations",
-        "reserved prefix",
+        "the operator reserves the prefix",
         r#"{"spec":{"podMetadata":{"annotations":{"team":"a"}}}}"#,
         r#"{"spec":{"podMetadata":{"annotations":{"quorate.dev/x":"a"}}}}"#,
     ),

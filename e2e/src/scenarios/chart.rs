@@ -106,6 +106,12 @@ fn with_chart(kube: &Kube, verb: &str, flags: &[&str], values: &[&str]) -> Resul
     let chart = chart.to_string_lossy();
     let mut args = vec![verb, RELEASE, &chart, "--wait", "--timeout=90s"];
     args.extend(flags);
+    if kube.topology.assign_user_ids {
+        args.extend([
+            "--set",
+            "podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null",
+        ]);
+    }
     for value in values {
         args.extend(["--set", value]);
     }

@@ -4,10 +4,11 @@
 use super::Kube;
 use super::chart::{create_namespace, operator_log};
 use super::follow::{Follow, Objects, lock, text};
+use super::promises::{self, Broken};
 use crate::image::METRICS_PORT;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -34,6 +35,8 @@ pub struct Cluster {
     object: RefCell<Follow>,
     pods: Follow,
     down: Arc<Mutex<Down>>,
+    broken: Broken,
+    has_faults: Cell<bool>,
 }
 
 /// Voters that were up and are not, as the pods showed it.
@@ -89,6 +92,12 @@ impl Cluster {
     /// security, and watches what comes of it.
     pub fn create(kube: &Kube, namespace: &str, manifest: &str) -> Result<Self> {
         create_namespace(kube, namespace)?;
+        let more = if kube.topology.assign_user_ids {
+            "  platformUserIDs: true\n"
+        } else {
+            ""
+        };
+        let manifest = &format!("{manifest}{more}");
         let args = ["create", "--namespace", namespace, "--filename=-"];
         let output = kube.try_kubectl(&[&args[..], &["--output=name"]].concat(), manifest)?;
         if !output.status.success() {
@@ -96,6 +105,12 @@ impl Cluster {
         }
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         let name = said.trim().rsplit('/').next().unwrap_or_default();
+        Self::watch(kube, namespace, name)
+    }
+
+    /// Watches a KvCluster that exists.
+    pub fn watch(kube: &Kube, namespace: &str, name: &str) -> Result<Self> {
+        let broken = Broken::default();
         let scope = ["--namespace", namespace];
         let label = format!(
             "--selector=app.kubernetes.io/instance={name},app.kubernetes.io/component=node"
@@ -108,10 +123,38 @@ impl Cluster {
             kube: kube.clone(),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            object: RefCell::new(follow_object(kube, namespace, name)?),
+            object: RefCell::new(follow_object(kube, (namespace, name), &broken)?),
             pods: Follow::start(kube, &pods, Box::new(each))?,
             down,
+            broken,
+            has_faults: Cell::new(false),
         })
+    }
+
+    /// Fails if `Ready` was true too early, or if the operator has warned without a fault.
+    pub fn check_promises(&self) -> Result<()> {
+        let broken = lock(&self.broken).join("\n");
+        ensure!(broken.is_empty(), "Ready was true too early:\n{broken}");
+        match self.object()["metadata"]["uid"].as_str() {
+            Some(uid) if !self.has_faults.get() => {
+                promises::no_warnings(&self.kube, &self.namespace, uid)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Announces that the scenario injects a fault. From now on, Warning events are expected.
+    pub fn expect_warnings(&self) -> Result<()> {
+        self.check_promises()?;
+        self.has_faults.set(true);
+        Ok(())
+    }
+
+    /// Like [`Self::create`], for a manifest or a platform that is faulty from the start.
+    pub fn create_faulty(kube: &Kube, namespace: &str, manifest: &str) -> Result<Self> {
+        let cluster = Self::create(kube, namespace, manifest)?;
+        cluster.has_faults.set(true);
+        Ok(cluster)
     }
 
     /// The metrics of a pod, by way of the API server.
@@ -198,8 +241,11 @@ impl Cluster {
 
     /// Starts a new watch of the object. The API server ends the old one when the CRD changes.
     pub fn follow_again(&self) -> Result<()> {
-        self.object
-            .replace(follow_object(&self.kube, &self.namespace, &self.name)?);
+        self.object.replace(follow_object(
+            &self.kube,
+            (&self.namespace, &self.name),
+            &self.broken,
+        )?);
         Ok(())
     }
 
@@ -320,16 +366,17 @@ impl Cluster {
     /// Deletes the namespace with all that is in it, without waiting: the operator takes its part
     /// of it while the next scenario begins. What failed is left for a person to look at.
     pub fn clear(self) -> Result<()> {
+        self.check_promises()?;
         self.kube
             .kubectl(&["delete", "namespace", &self.namespace, "--wait=false"])
             .map(drop)
     }
 }
 
-fn follow_object(kube: &Kube, namespace: &str, name: &str) -> Result<Follow> {
+fn follow_object(kube: &Kube, (namespace, name): (&str, &str), broken: &Broken) -> Result<Follow> {
     let field = format!("--field-selector=metadata.name={name}");
     let args = ["kvclusters", "--namespace", namespace, &field];
-    Follow::start(kube, &args, Box::new(|_, _| {}))
+    Follow::start(kube, &args, promises::watch_ready(kube, namespace, broken))
 }
 
 pub fn has(object: &Value, type_: &str, status: &str) -> bool {

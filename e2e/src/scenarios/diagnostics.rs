@@ -32,7 +32,7 @@ fn pending_volume(kube: &Kube) -> Result<()> {
         "storage: {size: 1Gi}",
         "storage: {size: 1Gi, storageClassName: no-such-class}",
     );
-    let cluster = Cluster::create(kube, "tells-volume", &manifest)?;
+    let cluster = Cluster::create_faulty(kube, "tells-volume", &manifest)?;
     let expected = Expected {
         condition: ["Ready", "False", "VolumePending"],
         phase: "Bootstrapping",
@@ -49,7 +49,7 @@ fn pending_volume(kube: &Kube) -> Result<()> {
 fn missing_image(kube: &Kube) -> Result<()> {
     let image = "  image: {repository: 127.0.0.1:1/absent}\n";
     let manifest = plain("imageless", 3, &format!("{SMALL}{image}"));
-    let cluster = Cluster::create(kube, "tells-image", &manifest)?;
+    let cluster = Cluster::create_faulty(kube, "tells-image", &manifest)?;
     let expected = Expected {
         condition: ["Ready", "False", "ImagePullFailed"],
         phase: "Bootstrapping",
@@ -64,7 +64,7 @@ fn missing_image(kube: &Kube) -> Result<()> {
 /// Two of three members find no machine; nothing is done about it, and all is well when the
 /// machine is back.
 fn lost_quorum(kube: &Kube) -> Result<()> {
-    let cluster = Cluster::create(kube, "tells-quorum", &plain("lost", 3, SMALL))?;
+    let cluster = Cluster::create_faulty(kube, "tells-quorum", &plain("lost", 3, SMALL))?;
     cluster.wait_converged(3)?;
     cluster.quorate(&cluster.pod(0), &["put", "a", "b"])?;
     let uuid = cluster.object()["status"]["clusterUUID"].clone();
@@ -97,7 +97,7 @@ fn lost_quorum(kube: &Kube) -> Result<()> {
 /// A new member that does not come up before its deadline.
 fn stuck_learner(kube: &Kube) -> Result<()> {
     let deadline = format!("{SMALL}  repair: {{learnerDeadline: 5s}}\n");
-    let cluster = Cluster::create(kube, "tells-learner", &plain("stuck", 1, &deadline))?;
+    let cluster = Cluster::create_faulty(kube, "tells-learner", &plain("stuck", 1, &deadline))?;
     cluster.wait_converged(1)?;
     let cordon = Cordon::of(kube)?;
     cluster.scale(3)?;
@@ -120,7 +120,7 @@ fn stuck_learner(kube: &Kube) -> Result<()> {
 fn invalid_spec(kube: &Kube) -> Result<()> {
     let config = "  config: {heartbeat-interval: \"2000\", election-timeout: \"1000\"}\n";
     let manifest = plain("wrong", 1, &format!("{SMALL}{config}"));
-    let cluster = Cluster::create(kube, "tells-spec", &manifest)?;
+    let cluster = Cluster::create_faulty(kube, "tells-spec", &manifest)?;
     let expected = Expected {
         condition: ["Stalled", "True", "InvalidSpec"],
         phase: "Stalled",

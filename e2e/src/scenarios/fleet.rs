@@ -39,7 +39,7 @@ pub fn at_rest(kube: &Kube) -> Result<()> {
     let more = "  resources: {requests: {cpu: 1m, memory: 16Mi}}\n";
     let absent = "  image: {repository: quorate/absent}\n";
     let start = now();
-    let stuck = Cluster::create(
+    let stuck = Cluster::create_faulty(
         kube,
         NAMESPACE,
         &plain("stuck", 1, &format!("{more}{absent}")),

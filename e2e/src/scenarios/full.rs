@@ -23,7 +23,7 @@ pub fn volumes(kube: &Kube) -> Result<()> {
     // The volumes are the limit, and not the quota: it is far more than they hold.
     let manifest = plain("full", 3, "  quotaBackendBytes: 2147483648\n")
         .replace("size: 1Gi", "size: 64Mi, storageClassName: sized");
-    let cluster = Cluster::create(kube, "full", &manifest)?;
+    let cluster = Cluster::create_faulty(kube, "full", &manifest)?;
     cluster.wait_converged(3)?;
     let address = cluster.client_address()?;
     let kept = in_network(kube, move || Client::new(address).fill())?;

@@ -31,7 +31,7 @@ pub fn retain(kube: &Kube) -> Result<()> {
     let files = files(kube, &cluster)?;
     drop(cluster);
 
-    let again = Cluster::create(kube, "retain", &manifest)?;
+    let again = Cluster::create_faulty(kube, "retain", &manifest)?;
     let refused = |object: &Value| {
         let ready = condition(object, "Ready");
         (ready["reason"] == "AdoptionRequired").then(|| text(&ready["message"]))
@@ -92,6 +92,7 @@ pub fn delete_all(kube: &Kube) -> Result<()> {
 }
 
 fn delete(cluster: &Cluster) -> Result<()> {
+    cluster.check_promises()?;
     let timeout = format!("--timeout={}s", CONVERGED_MAX.as_secs());
     cluster
         .kubectl(&["delete", "kvcluster", cluster.name(), &timeout])

@@ -79,11 +79,6 @@ pub fn changes_all(load: &UnderLoad) -> Result<()> {
         Allowed::NONE_DOWN,
         edit_template,
     )?;
-    load.step("StatefulSet to 0 by hand", 3, Allowed::OUTAGE, |cluster| {
-        let before = cluster.pods();
-        cluster.kubectl(&["scale", "statefulset", cluster.name(), "--replicas=0"])?;
-        cluster.wait_replaced(&before)
-    })?;
     load.step("hibernate and wake", 3, Allowed::OUTAGE, |cluster| {
         cluster.patch(r#"{"spec":{"hibernate":true}}"#)?;
         cluster.wait_pods("all pods are gone", POD_MAX, |pods| pods.is_empty())?;
@@ -91,6 +86,12 @@ pub fn changes_all(load: &UnderLoad) -> Result<()> {
             condition(object, "Ready")["reason"] == "Hibernated"
         })?;
         cluster.patch(r#"{"spec":{"hibernate":false}}"#)
+    })?;
+    load.step("StatefulSet to 0 by hand", 3, Allowed::OUTAGE, |cluster| {
+        cluster.expect_warnings()?;
+        let before = cluster.pods();
+        cluster.kubectl(&["scale", "statefulset", cluster.name(), "--replicas=0"])?;
+        cluster.wait_replaced(&before)
     })
 }
 
@@ -137,6 +138,7 @@ pub fn delete_pod(cluster: &Cluster, pod: &str) -> Result<()> {
 
 /// Takes a member's disk away. The member that comes back is another one, on another claim.
 pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
+    cluster.expect_warnings()?;
     let (pod, claim) = (cluster.pod(slot), format!("data-{}", cluster.pod(slot)));
     let row = |cluster: &Cluster| cluster.object()["status"]["members"][slot].clone();
     let before = row(cluster);
@@ -153,6 +155,7 @@ pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
 
 /// Kills the leader's process, which its container survives no more than a crash.
 pub fn kill_leader(kube: &Kube, cluster: &Cluster) -> Result<()> {
+    cluster.expect_warnings()?;
     let leader = cluster.leader()?;
     let before = cluster.pods();
     let old = before

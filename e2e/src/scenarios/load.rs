@@ -120,6 +120,7 @@ impl UnderLoad {
             "{down} voters were down at once, in the order {order:?}\n{}",
             self.cluster.evidence()
         );
+        self.cluster.check_promises()?;
         self.no_ghosts(replicas)
     }
 

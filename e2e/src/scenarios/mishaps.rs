@@ -22,6 +22,7 @@ const ROLE: &str = "quorate-operator";
 /// Labels are taken off, an object is refused while a member is lost, all claims are deleted.
 pub fn by_hand(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "mishaps", &plain("mishaps", 3, ""), 3)?;
+    load.cluster.expect_warnings()?;
     load.step("take labels off", 3, Allowed::ONE_DOWN, unlabel)?;
     load.step("refuse an object", 3, Allowed::ONE_DOWN, refuse)?;
     load.step("delete all claims", 3, Allowed::ONE_DOWN, delete_claims)?;
@@ -90,7 +91,7 @@ fn delete_claims(cluster: &Cluster) -> Result<()> {
 /// speak of a lost quorum.
 pub fn blind(kube: &Kube) -> Result<()> {
     let manifest = plain("unseen", 3, "").replace("Disabled", "OperatorManaged");
-    let cluster = Cluster::create(kube, "blind", &manifest)?;
+    let cluster = Cluster::create_faulty(kube, "blind", &manifest)?;
     cluster.wait_converged(3)?;
     let rules = kube.json(&["get", "clusterrole", ROLE])?["rules"].clone();
     let reads_secrets = |rule: &&Value| {

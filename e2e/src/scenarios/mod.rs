@@ -4,11 +4,13 @@
 mod catalog;
 mod cel;
 mod cel_cases;
+mod cel_fields;
 mod chaos;
 mod chart;
 mod cleanup;
 mod cluster;
 mod diagnostics;
+mod fields;
 mod fleet;
 mod follow;
 mod full;
@@ -19,9 +21,13 @@ mod load;
 mod manifests;
 mod manual;
 mod mishaps;
+mod namespace;
+mod nodes;
 mod objects;
+mod platforms;
 mod plugin;
 mod production;
+mod promises;
 mod recover;
 mod release;
 mod store;
@@ -34,6 +40,7 @@ mod writer;
 
 use crate::kube::Kube;
 use crate::run::Run;
+use crate::topology::Topology;
 use crate::traces::Before;
 use crate::{image, up};
 use anyhow::{Context, Result, bail};
@@ -69,6 +76,8 @@ pub struct Options {
     /// archive from `cargo xtask image` into its nodes first.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["on", "store", "long", "rotation", "profile"])]
     kubeconfig: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    topology: Topology,
     /// List the scenarios.
     #[arg(long)]
     list: bool,
@@ -85,6 +94,10 @@ pub fn test(options: &Options) -> Result<()> {
             bail!("no scenario's name contains {:?}", options.only);
         }
         return Ok(());
+    }
+    let has_cluster = options.kubeconfig.is_some() || options.on.is_some();
+    if has_cluster && options.topology != Topology::default() {
+        bail!("--on and --kubeconfig use a cluster as it is; leave out the options that shape one");
     }
     if let Some(kubeconfig) = &options.kubeconfig {
         return test_external(&Kube::external(kubeconfig)?, &chosen);
@@ -106,6 +119,7 @@ pub fn test(options: &Options) -> Result<()> {
     let started = up::start(&up::Options {
         images,
         store: options.store.clone(),
+        topology: options.topology,
         ..up::Options::default()
     })?;
     println!("kube test: node Ready in {} s", started.seconds);
@@ -195,6 +209,26 @@ fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
     }
     println!("kube test: {} scenarios passed", chosen.len());
     Ok(())
+}
+
+/// Runs `work` on a cluster of this topology with the operator installed: on `outer` if it has that
+/// topology, and otherwise on a second one.
+fn on_topology(outer: &Kube, topology: Topology, work: fn(&Kube) -> Result<()>) -> Result<()> {
+    if outer.topology == topology {
+        chart::ensure_installed(outer)?;
+        return work(outer);
+    }
+    let started = up::start(&up::Options {
+        images: vec![image::default_archive()?],
+        topology,
+        ..up::Options::default()
+    })?;
+    println!("  nodes Ready in {} s", started.seconds);
+    let result = chart::ensure_installed(&started.kube).and_then(|()| work(&started.kube));
+    if result.is_err() {
+        keep_logs(&started.kube);
+    }
+    result.and(started.end())
 }
 
 fn seconds_since(start: Instant) -> f64 {

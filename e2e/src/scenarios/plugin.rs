@@ -1,5 +1,4 @@
-//! `kubectl quorate` on a cluster with TLS, Secrets for hosted control planes, and the hook of
-//! Velero.
+//! `kubectl quorate` on a cluster with TLS, and Secrets for hosted control planes.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster};
@@ -11,8 +10,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-/// Added to the example for Velero.
-const MORE: &str = "  env: [{name: PASSWORD, value: hunter2}]
+const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1
+kind: KvCluster
+metadata: {name: demo}
+spec:
+  update: {minReadySeconds: 1}
+  env: [{name: PASSWORD, value: hunter2}]
   clientSecrets: [{name: hosted, format: HyperShift}, {name: edge, format: ClusterAPI}]
 ";
 
@@ -62,8 +65,7 @@ impl<'a> Plugin<'a> {
 }
 
 pub fn verbs(kube: &Kube) -> Result<()> {
-    let manifest = shell::read(&shell::root().join("deploy/velero/kvcluster.yaml"))? + MORE;
-    let cluster = Cluster::create(kube, "plugin", &manifest)?;
+    let cluster = Cluster::create(kube, "plugin", MANIFEST)?;
     cluster.wait_converged(3)?;
     let plugin = Plugin::new(&cluster)?;
     print!("{}", plugin.says("status", true, "demo: healthy")?);
@@ -81,7 +83,19 @@ pub fn verbs(kube: &Kube) -> Result<()> {
         "{report}"
     );
     console(&plugin)?;
-    velero_hook(&cluster)?;
+    let status: serde_json::Value =
+        serde_json::from_str(&plugin.says("status -o json", true, "")?)?;
+    ensure!(
+        status["healthy"] == true && status["name"] == "demo",
+        "{status}"
+    );
+    let all = plugin.command("status -A").output()?.stdout;
+    let all = String::from_utf8_lossy(&all);
+    ensure!(
+        all.lines()
+            .any(|it| it.starts_with("plugin ") && it.contains("3/3")),
+        "{all}"
+    );
 
     let next = (0..3)
         .map(|slot| cluster.pod(slot))
@@ -90,7 +104,7 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     plugin.says(
         &format!("transfer-leader {next}"),
         true,
-        "is made the leader",
+        "becomes the leader",
     )?;
     cluster.wait("it leads", CONVERGED_MAX, |object| {
         object["status"]["leader"]["pod"] == *next
@@ -98,7 +112,7 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     let member = |object: &serde_json::Value| object["status"]["members"][1]["memberId"].clone();
     let old = member(&cluster.object());
     plugin.says("replace demo-1", false, "Add --yes")?;
-    plugin.says("replace demo-1 --yes", true, "is replaced")?;
+    plugin.says("replace demo-1 --yes", true, "replaces demo-1")?;
     cluster.wait("it is another", CONVERGED_MAX, |it| {
         member(it) != old && member(it).is_string()
     })?;
@@ -110,16 +124,6 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     plugin.says("get app/secret", true, "hunter2")?;
     client_secrets(&cluster, &plugin)?;
     cluster.clear()
-}
-
-/// Twice: every night but the first finds a file.
-fn velero_hook(cluster: &Cluster) -> Result<()> {
-    let schedule = shell::read(&shell::root().join("deploy/velero/schedule.yaml"))?;
-    let schedule: serde_json::Value = serde_saphyr::from_str(&schedule)?;
-    let hook = &schedule["spec"]["template"]["hooks"]["resources"][0]["pre"][0]["exec"];
-    let words = hook["command"].as_array().context("no hook")?;
-    let words = Vec::from_iter(words[1..].iter().filter_map(|word| word.as_str()));
-    (0..2).try_for_each(|_| cluster.quorate("demo-0", &words).map(drop))
 }
 
 fn client_secrets(cluster: &Cluster, plugin: &Plugin<'_>) -> Result<()> {

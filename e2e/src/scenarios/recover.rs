@@ -28,7 +28,7 @@ const SURVIVOR: usize = 1;
 /// three voters again. A data directory of the old epoch that comes back stays out.
 pub fn lost_quorum(kube: &Kube) -> Result<()> {
     let more = format!("  recovery: {{minOutage: {}s}}\n", OUTAGE.as_secs());
-    let cluster = Cluster::create(kube, "recover", &plain("recover", 3, &more))?;
+    let cluster = Cluster::create_faulty(kube, "recover", &plain("recover", 3, &more))?;
     cluster.wait_converged(3)?;
     let mut writer = Writer::start(kube, cluster.client_address()?)?;
     wait::until("writes are acknowledged", STEP_MAX, || {

@@ -2,8 +2,12 @@
 //! killed as a crash or the kernel would.
 
 use super::Kube;
+use crate::topology::Node;
+use crate::traces::processes_of;
 use anyhow::{Context, Result, ensure};
+use quorate_support::wait;
 use rustix::process::{Pid, Signal, kill_process};
+use std::time::Duration;
 
 /// Kills the program of a pod's container with SIGKILL, and returns its process ID.
 pub fn kill_container(kube: &Kube, pod_uid: &str) -> Result<u32> {
@@ -12,6 +16,22 @@ pub fn kill_container(kube: &Kube, pod_uid: &str) -> Result<u32> {
         (group.contains(pod_uid) || group.contains(&uid)) && command.starts_with(PROGRAM)
     })?;
     kill(pid)
+}
+
+/// Kills the kubelet, the container runtime and all containers of a node, and keeps them stopped.
+pub fn power_off(kube: &Kube, node: Node) -> Result<()> {
+    std::fs::write(kube.run().power_off(node), "")?;
+    let (group, folder) = (kube.run().cgroup_of(node) + "/", kube.run().node(node));
+    let kubelet = format!("--config={}/kubelet/", folder.display());
+    wait::try_until(
+        "the node's processes are dead",
+        Duration::from_secs(30),
+        || {
+            let left = all(kube, |its, _| its.contains(&group))?;
+            let killed = left.into_iter().filter(|pid| kill(*pid).is_ok()).count();
+            Ok(killed == 0 && processes_of(&kubelet)?.is_empty())
+        },
+    )
 }
 
 /// Kills every operator of the run with SIGKILL, and returns how many there were.

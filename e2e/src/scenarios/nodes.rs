@@ -1,0 +1,97 @@
+//! A cluster with local volumes on three nodes, under a writer: drains, a changed `fsGroup`, a
+//! changed StorageClass, and the loss of a node.
+
+use super::chart::SYSTEM;
+use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
+use super::follow::text;
+use super::life::QUICK;
+use super::load::{Allowed, UnderLoad};
+use super::{Kube, on_topology, victims};
+use crate::topology::Topology;
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub fn three_nodes(outer: &Kube) -> Result<()> {
+    let topology = Topology {
+        extra_nodes: 2,
+        ..outer.topology
+    };
+    on_topology(outer, topology, |kube| {
+        let more = format!("{QUICK}  repair: {{nodeGone: Replace}}\n");
+        let manifest = plain("spread", 3, &more).replace("1Gi", "1Gi, storageClassName: retained");
+        let load = UnderLoad::create(kube, "nodes", &manifest, 3)?;
+        is_spread(&load.cluster)?;
+        load.step("change fsGroup", 3, Allowed::ONE_DOWN, |cluster| {
+            cluster.patch(r#"{"spec":{"podSecurityContext":{"fsGroup":1001}}}"#)
+        })?;
+        load.step("change the StorageClass", 3, Allowed::ONE_DOWN, |cluster| {
+            cluster
+                .patch(r#"{"spec":{"storage":{"storageClassName":"standard-late","size":"2Gi"}}}"#)
+        })?;
+        is_spread(&load.cluster)?;
+        load.cluster.expect_warnings()?;
+        let members = column(&load.cluster.object(), "memberId");
+        for node in kube.topology.nodes().map(|node| node.name()) {
+            let name = format!("drain {node}");
+            load.step(&name, 3, Allowed::ONE_DOWN, |cluster| drain(cluster, &node))?;
+        }
+        let after = column(&load.cluster.object(), "memberId");
+        ensure!(
+            after == members,
+            "a drain replaced a member: {members:?}, {after:?}"
+        );
+        load.step("lose a node", 3, Allowed::ONE_DOWN, lose_node)?;
+        load.clear()
+    })
+}
+
+fn rows(object: &Value) -> impl Iterator<Item = &Value> {
+    object["status"]["members"].as_array().into_iter().flatten()
+}
+
+fn column(object: &Value, field: &str) -> BTreeSet<String> {
+    rows(object).map(|row| text(&row[field])).collect()
+}
+
+fn is_spread(cluster: &Cluster) -> Result<()> {
+    let nodes = column(&cluster.object(), "node");
+    ensure!(nodes.len() == 3, "the members share nodes: {nodes:?}");
+    Ok(())
+}
+
+/// The member's volume is local, so its pod cannot be scheduled until the node is uncordoned.
+fn drain(cluster: &Cluster, node: &str) -> Result<()> {
+    let kube = cluster.kube();
+    kube.kubectl(&["drain", node, "--ignore-daemonsets", "--timeout=120s"])?;
+    cluster.wait("the pod is unschedulable", CONVERGED_MAX, |object| {
+        column(object, "state").contains("Unschedulable")
+    })?;
+    kube.kubectl(&["uncordon", node]).map(drop)
+}
+
+/// The member is replaced only after its Node has been deleted.
+fn lose_node(cluster: &Cluster) -> Result<()> {
+    let kube = cluster.kube();
+    let path = "--output=jsonpath={.items[*].spec.nodeName}";
+    let operator = kube.kubectl(&["get", "pods", "--namespace", SYSTEM, path])?;
+    let mut extra = kube.topology.nodes().skip(1);
+    let node = extra
+        .find(|node| !operator.contains(&node.name()))
+        .context("no extra node")?;
+    let before = column(&cluster.object(), "memberId");
+    victims::power_off(kube, node)?;
+    cluster.wait(
+        "a member is reported as not ready",
+        CONVERGED_MAX,
+        |object| condition(object, "Ready")["reason"] == "MemberNotReady",
+    )?;
+    let object = cluster.object();
+    let is_kept = column(&object, "memberId") == before && object["status"]["operation"].is_null();
+    ensure!(is_kept, "a silent member is being replaced");
+    kube.kubectl(&["delete", "node", &node.name()])?;
+    cluster.wait("the member is replaced", CONVERGED_MAX, |object| {
+        let now = column(object, "memberId");
+        now.len() == 3 && !now.contains("") && now.difference(&before).count() == 1
+    })
+}
