@@ -77,9 +77,9 @@ terminationGracePeriodSeconds: 30
 podSecurityContext:
   # Refuse to run as root.
   runAsNonRoot: true
-  # User ID of the process.
+  # User ID of the process. On OpenShift, set it to null.
   runAsUser: 65532
-  # Group ID of the process.
+  # Group ID of the process. On OpenShift, set it to null.
   runAsGroup: 65532
   seccompProfile:
     # Seccomp profile.
@@ -169,5 +169,5 @@ metrics:
 policies:
   # Warn in `kubectl apply` about an even number of members, volumes that are deleted with the cluster, and disabled TLS.
   warnings: true
-  # Refuse to delete a KvCluster that lacks the annotation `quorate.dev/allow-deletion: "true"`.
+  # Reject the deletion of a KvCluster, its PVCs and their namespace, unless the KvCluster and the PVCs have the annotation `quorate.dev/allow-deletion: "true"`.
   deletionProtection: false

@@ -19,10 +19,12 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
   egress:
-    # Names.
+    # DNS. On OpenShift its pods listen on port 5353.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
     # The Kubernetes API. It is no pod, so no selector can name it.
     - ports:
         {{- range .Values.networkPolicy.apiServerPorts }}

@@ -75,4 +75,79 @@ metadata:
 spec:
   policyName: {{ $name }}-deletion
   validationActions: [Deny]
+---
+# The operator deletes a PVC only where the spec tells it to, so it is exempt.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-pvc-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchLabels: {app.kubernetes.io/managed-by: quorate-operator}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [persistentvolumeclaims]
+  matchConditions:
+    - name: not-the-operator
+      expression: >-
+        request.userInfo.username !=
+        'system:serviceaccount:{{ .Release.Namespace }}:{{ include "quorate.serviceAccountName" . }}'
+  validations:
+    - expression: oldObject.metadata.?annotations[?'quorate.dev/allow-deletion'].orValue('') == 'true'
+      messageExpression: >-
+        "this PVC holds the data of a KvCluster: run `kubectl -n " + request.namespace
+        + " annotate pvc " + oldObject.metadata.name + " quorate.dev/allow-deletion=true` first"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-pvc-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  policyName: {{ $name }}-pvc-deletion
+  validationActions: [Deny]
+---
+# The deletion of a namespace cannot be undone, and it stops the members even if their PVCs stay.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-namespace-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  paramKind: {apiVersion: v1, kind: PersistentVolumeClaim}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [DELETE]
+        resources: [namespaces]
+  validations:
+    - expression: params.metadata.?annotations[?'quorate.dev/allow-deletion'].orValue('') == 'true'
+      messageExpression: >-
+        "this namespace holds the data of a KvCluster: run `kubectl -n " + params.metadata.namespace
+        + " annotate kvc,pvc --all quorate.dev/allow-deletion=true` first"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-namespace-deletion
+  labels:
+    {{- $labels | nindent 4 }}
+spec:
+  policyName: {{ $name }}-namespace-deletion
+  validationActions: [Deny]
+  # The policy is evaluated for each such PVC in the namespace that is being deleted.
+  paramRef:
+    selector:
+      matchLabels: {app.kubernetes.io/managed-by: quorate-operator}
+    parameterNotFoundAction: Allow
 {{- end }}

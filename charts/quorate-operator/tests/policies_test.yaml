@@ -15,7 +15,11 @@ tests:
     template: policies.yaml
     set: {policies: {warnings: false, deletionProtection: true}}
     asserts:
-      - hasDocuments: {count: 2}
+      - hasDocuments: {count: 6}
+      - equal: {path: 'spec.matchConstraints.resourceRules[0].resources', value: [persistentvolumeclaims]}
+        documentIndex: 2
+      - equal: {path: 'spec.matchConstraints.resourceRules[0].resources', value: [namespaces]}
+        documentIndex: 4
       - equal: {path: 'spec.matchConstraints.resourceRules[0].operations', value: [DELETE]}
         documentIndex: 0
       - equal: {path: spec.failurePolicy, value: Fail}
@@ -38,6 +42,7 @@ tests:
       - isKind: {of: NetworkPolicy}
       - equal: {path: spec.policyTypes, value: [Ingress, Egress]}
       - equal: {path: 'spec.ingress[0].from[0].namespaceSelector.matchLabels', value: {a: b}}
+      - contains: {path: 'spec.egress[0].ports', content: {port: 5353, protocol: UDP}}
       - equal: {path: 'spec.egress[1].ports', value: [{port: 6443}]}
       - equal: {path: 'spec.egress[2].ports', value: [{port: 2379}, {port: 2381}]}
   - it: lets anybody scrape when nobody is named
