@@ -1,5 +1,5 @@
-# A cluster with everything on, each choice with its reason. It needs a StorageClass `fast`; everything
-# else is the operator's own.
+# A cluster for production, with the reason for each choice. It needs the namespace `data`, a
+# StorageClass `fast`, and nodes with the label topology.kubernetes.io/zone. See users.yaml for auth.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:
