@@ -76,8 +76,8 @@ pub enum Asks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
     New,
-    /// From stamped volumes of a cluster whose object was lost.
-    Adopt(ClusterUuid),
+    /// From the volumes of an earlier cluster. `None` accepts whichever cluster they hold.
+    Adopt(Option<ClusterUuid>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

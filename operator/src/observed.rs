@@ -101,6 +101,8 @@ pub struct SlotsView {
     /// The size that the set gives to volumes it makes by itself, in bytes. `None` where a set
     /// makes none.
     pub volume_bytes: Option<u64>,
+    /// The set's PVC template names another StorageClass than the spec.
+    pub other_class: bool,
 }
 
 /// One life of a slot: a pod or a process.
@@ -186,7 +188,7 @@ pub struct VolumeView {
     pub stamp: Option<Stamp>,
     /// Its deletion was asked for and waits for its user to go.
     pub deleting: bool,
-    /// It carries the labels by which it is found. A platform without labels says `true`.
+    /// Its labels and annotations are up to date. A platform without labels says `true`.
     pub labelled: bool,
     /// The platform has never provided it: nothing can be on it.
     pub never_provided: bool,
@@ -200,7 +202,17 @@ pub struct VolumeView {
     pub growth: Growth,
     /// It is tied to a machine that no longer exists.
     pub node_gone: bool,
+    /// Set if the spec names another StorageClass than the volume has.
+    pub other_class: Option<OtherClass>,
     pub name: Option<String>,
+}
+
+/// The StorageClass that a volume must move to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OtherClass {
+    pub wanted: String,
+    /// Why no volume of that class can be requested.
+    pub obstacle: Option<String>,
 }
 
 /// Whether a volume can grow, and how far it is with that.

@@ -7,14 +7,14 @@
 
 mod auth;
 mod flags;
+mod network;
 mod pods;
+mod tls;
 
-use crate::certificates::Asked;
 use crate::crd::{
-    ANNOTATION_RECOVER_QUORUM, ANNOTATION_ROTATE_CERTIFICATES, BootstrapSpec, KvCluster,
-    KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP, NO_RESTORE, OWN_FOLDERS, Plaintext, QUOTA_BYTES_MIN,
-    REPLICAS_MAX, RESERVED_PREFIXES, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN, ServiceSpec,
-    ServiceType, TLS_OFF, TLS_ON, TlsMode, TrafficPolicy, UpdateStrategy,
+    ANNOTATION_RECOVER_QUORUM, BootstrapSpec, KvCluster, KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP,
+    NO_RESTORE, QUOTA_BYTES_MIN, REPLICAS_MAX, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN,
+    TlsMode, UpdateStrategy,
 };
 use crate::desired::{Bootstrap, Desired, Repair, RepairPolicy, VolumePolicy};
 use crate::ids::ClusterUuid;
@@ -76,13 +76,17 @@ pub fn validate(
     check_texts(spec, &mut found);
     pods::check_labels(spec, &mut found);
     pods::check_resources(spec, &mut found);
+    pods::check_image(&spec.image, &mut found);
+    pods::check_volumes(spec, &mut found);
+    pods::check_containers(spec, &mut found);
     flags::check_env(spec, &mut found);
     flags::check(spec, settings, &mut found);
-    check_security(spec, &mut found);
+    tls::check_security(spec, &mut found);
+    tls::check_extra_names(spec, &mut found);
     auth::check(spec, &mut found);
     auth::check_client_secrets(&name, spec, &mut found);
-    check_certificates(resource, record, &mut found);
-    check_service(&spec.service, &mut found);
+    tls::check_certificates(resource, record, &mut found);
+    network::check(spec, &mut found);
     check_unavailable(spec, &mut found);
     let repair = repair(spec, &mut found);
     let annotations = resource.metadata.annotations.clone().unwrap_or_default();
@@ -117,52 +121,6 @@ pub fn validate(
         tls_client: spec.tls.client.mode != TlsMode::Disabled,
         warnings: found.warnings,
     })
-}
-
-/// The least life of a certificate: members take minutes to read a new one.
-const CERTIFICATE_LIFE_MS_MIN: i64 = 10 * 60 * 1000;
-
-fn check_certificates(resource: &KvCluster, record: &Record, found: &mut Findings) {
-    let spec = &resource.spec.tls;
-    let lives = [
-        ("peer", &spec.peer.duration),
-        ("client", &spec.client.duration),
-    ];
-    for (of, text) in lives {
-        if duration_ms(text).is_some_and(|ms| (1..CERTIFICATE_LIFE_MS_MIN).contains(&ms)) {
-            let problem = format!("`{text}` is too short; members need 10m to take a new one");
-            found.refuse(format!("spec.tls.{of}.duration"), problem);
-        }
-    }
-    // Half of the members would not understand the other half.
-    let status = resource.status.as_ref();
-    let seen = status.and_then(|status| status.certificates.as_ref());
-    let wanted = spec.peer.mode != TlsMode::Disabled;
-    let switched = seen.is_some_and(|seen| seen.peer.is_some() != wanted);
-    if record.is_bootstrapped() && switched {
-        let problem = "cannot be switched on or off once the cluster exists; set it back, or make a \
-                       new cluster and copy the data";
-        found.refuse("spec.tls.peer.mode", problem);
-    }
-    // While members are restarted one by one, clients of one kind would find only some of them.
-    let before = seen.map(|seen| seen.client.as_ref());
-    let cut_off = match (before, spec.client.mode != TlsMode::Disabled) {
-        (Some(None), true) if spec.client.plaintext == Plaintext::Refused => Some(TLS_ON),
-        (Some(Some(before)), false) if !before.plaintext => Some(TLS_OFF),
-        _ => None,
-    };
-    if let Some(problem) = cut_off
-        && record.is_bootstrapped()
-    {
-        found.refuse("spec.tls.client.mode", problem);
-    }
-    let annotations = resource.metadata.annotations.as_ref();
-    let asked = annotations.and_then(|all| all.get(ANNOTATION_ROTATE_CERTIFICATES));
-    if let Some(Err(why)) = asked.map(|text| Asked::parse(text)) {
-        found.warn(format!(
-            "metadata.annotations.{ANNOTATION_ROTATE_CERTIFICATES}: {why}"
-        ));
-    }
 }
 
 /// What a resource asks for that is being deleted and is not valid: what becomes of its volumes,
@@ -315,14 +273,17 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             adopt: Some(adopt),
         } => {
             let path = "spec.bootstrap.adopt.clusterUUID";
-            match adopt.cluster_uuid.parse::<ClusterUuid>() {
-                Ok(uuid) if uuid.to_string() != adopt.cluster_uuid => {
+            let Some(text) = &adopt.cluster_uuid else {
+                return Bootstrap::Adopt(None);
+            };
+            match text.parse::<ClusterUuid>() {
+                Ok(uuid) if uuid.to_string() != *text => {
                     let problem = format!("is written in another way than on the volumes; use {uuid}");
                     found.refuse(path, problem);
                     Bootstrap::New
                 }
                 Ok(uuid) if record.cluster_uuid.is_none_or(|ours| ours == uuid) => {
-                    Bootstrap::Adopt(uuid)
+                    Bootstrap::Adopt(Some(uuid))
                 }
                 Ok(uuid) => {
                     found.refuse(
@@ -388,20 +349,6 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
             found.refuse(format!("spec.config.{key}"), why);
         }
     }
-    for (field, map) in [
-        ("labels", &spec.pod_metadata.labels),
-        ("annotations", &spec.pod_metadata.annotations),
-    ] {
-        for key in map.keys() {
-            if RESERVED_PREFIXES
-                .iter()
-                .any(|prefix| key.starts_with(prefix))
-            {
-                let path = format!("spec.podMetadata.{field}.{key}");
-                found.refuse(path, "has a reserved prefix; use one of your own");
-            }
-        }
-    }
     for (index, variable) in spec.env.iter().enumerate() {
         if variable.name.starts_with("QUORATE_") || variable.name == "POD_NAME" {
             let path = format!("spec.env[{index}].name");
@@ -409,12 +356,6 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
                 path,
                 format!("`{}` is set by the operator; leave it out", variable.name),
             );
-        }
-    }
-    for (index, extra) in spec.extra_volumes.iter().enumerate() {
-        if !is_free(&extra.mount_path) {
-            let path = format!("spec.extraVolumes[{index}].mountPath");
-            found.refuse(path, format!("`{}` {OWN_FOLDERS}", extra.mount_path));
         }
     }
     if !(10..=600).contains(&spec.termination_grace_period_seconds) {
@@ -430,66 +371,6 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
                 "{quota} is too small; use {QUOTA_BYTES_MIN} or more, or leave it out for what fits into \
                  the volumes"
             ),
-        );
-    }
-}
-
-/// Whether a volume mounted there hides nothing of the members' own.
-fn is_free(path: &str) -> bool {
-    let mut parts = path.split('/');
-    let is_plain = parts.next() == Some("") && parts.all(|part| !matches!(part, "" | "." | ".."));
-    let mut own = ["/var/lib/quorate", "/etc/quorate"].into_iter();
-    let hides = own.any(|own| {
-        let rest = path.strip_prefix(own);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    });
-    is_plain && !hides
-}
-
-/// Fields that say whose certificates are used.
-const TLS_REFERENCES: [&str; 3] = ["issuerRef", "secretName", "caSecretName"];
-
-fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
-    let (peer, client) = (&spec.tls.peer, &spec.tls.client);
-    let peer_has = [
-        peer.issuer_ref.is_some(),
-        peer.secret_name.is_some(),
-        peer.ca_secret_name.is_some(),
-    ];
-    let client_has = [
-        client.issuer_ref.is_some(),
-        client.secret_name.is_some(),
-        client.ca_secret_name.is_some(),
-    ];
-    for (side, mode, has) in [
-        ("peer", peer.mode, peer_has),
-        ("client", client.mode, client_has),
-    ] {
-        let path = format!("spec.tls.{side}");
-        let [has_issuer, has_secret, _] = has;
-        match mode {
-            TlsMode::Secret if !has_secret => {
-                found.refuse(path + ".secretName", "is needed with mode Secret");
-            }
-            TlsMode::CertManager if !has_issuer => {
-                found.refuse(path + ".issuerRef", "is needed with mode CertManager");
-            }
-            TlsMode::Secret | TlsMode::CertManager => {}
-            TlsMode::Disabled => found.warn(format!("{path}.mode: traffic is not encrypted")),
-            // Whoever provides certificates must not be given others unasked.
-            TlsMode::OperatorManaged => {
-                for (field, _) in TLS_REFERENCES.into_iter().zip(has).filter(|(_, has)| *has) {
-                    let problem = "has no effect with mode OperatorManaged; set mode to Secret or \
-                                   CertManager, or leave it out";
-                    found.refuse(format!("{path}.{field}"), problem);
-                }
-            }
-        }
-    }
-    if client.mode != TlsMode::Disabled && client.plaintext == Plaintext::Allowed {
-        found.warn(
-            "spec.tls.client.plaintext: Allowed serves clients without TLS and without a certificate; \
-             set it to Refused when all of them use TLS",
         );
     }
 }
@@ -515,19 +396,6 @@ fn check_unavailable(spec: &KvClusterSpec, found: &mut Findings) {
             "spec.monitoring is deprecated and ignored; remove the field, and set metrics.podMonitor \
              and metrics.prometheusRule in the operator's chart",
         );
-    }
-}
-
-fn check_service(spec: &ServiceSpec, found: &mut Findings) {
-    if spec.load_balancer_class.is_some() && spec.type_ != ServiceType::LoadBalancer {
-        let problem = "needs spec.service.type LoadBalancer; set that, or leave it out";
-        found.refuse("spec.service.loadBalancerClass", problem);
-    }
-    let local = spec.external_traffic_policy == TrafficPolicy::Local;
-    if local && spec.type_ == ServiceType::ClusterIP {
-        let problem = "Local needs spec.service.type NodePort or LoadBalancer; set that, or leave it \
-                       out";
-        found.refuse("spec.service.externalTrafficPolicy", problem);
     }
 }
 

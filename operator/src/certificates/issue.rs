@@ -118,8 +118,19 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
+        self.issue_with(names, (holder, &[]), now_s, life_s)
+    }
+
+    /// Signs a certificate that, for the client port, also has the `extra` names.
+    pub(crate) fn issue_with(
+        &self,
+        names: &ClusterNames,
+        (holder, extra): (Holder, &[String]),
+        now_s: i64,
+        life_s: i64,
+    ) -> Result<Issued, IssueError> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(names.alternatives(holder))?;
+        let mut params = CertificateParams::new(names.alternatives_with(holder, extra))?;
         params.distinguished_name = named(names.common_name(holder));
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -15,10 +15,12 @@ mod issue;
 mod names;
 mod request;
 mod rotation;
+mod sec1;
 mod view;
 
 pub use issue::{Authority, IssueError, Issued};
 pub use names::{ClusterNames, Holder, Use};
 pub use request::Asked;
 pub use rotation::*;
+pub use sec1::sec1_pem;
 pub use view::*;

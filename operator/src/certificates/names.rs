@@ -82,6 +82,19 @@ impl ClusterNames {
         names
     }
 
+    /// Returns [`Self::alternatives`], and for the client port also the `extra` names.
+    pub(crate) fn alternatives_with(&self, holder: Holder, extra: &[String]) -> Vec<String> {
+        let mut names = self.alternatives(holder);
+        for name in extra.iter().filter(|_| holder == Holder::ClientPort) {
+            let address = name.parse::<std::net::IpAddr>();
+            let name = address.map_or_else(|_| name.clone(), |it| it.to_string());
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     fn members(&self, names: &mut Vec<String>) {
         for form in self.forms(&self.peer_service) {
             names.push(format!("*.{form}"));

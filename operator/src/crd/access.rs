@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +88,11 @@ pub struct ClientTls {
     /// Whether clients without TLS, and so without a certificate, are served on the same port:
     /// `Refused` or `Allowed`. Allow it while clients change over to TLS, or away from it.
     pub plaintext: Plaintext,
+    /// Additional DNS names and IP addresses in the server certificate, such as those of a load
+    /// balancer. Needs mode `OperatorManaged` or `CertManager`. A change restarts no member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(max = 253)))]
+    pub extra_names: Vec<String>,
 }
 
 impl Default for ClientTls {
@@ -100,6 +105,7 @@ impl Default for ClientTls {
             duration: "2160h".to_owned(),
             client_auth: ClientAuth::Required,
             plaintext: Plaintext::Refused,
+            extra_names: Vec::new(),
         }
     }
 }
@@ -169,6 +175,10 @@ pub struct ServiceSpec {
     /// Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`.
     #[serde(rename = "type")]
     pub type_: ServiceType,
+    /// Labels added to the Service. The operator's own labels are reserved.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub labels: BTreeMap<String, String>,
     /// Annotations of the Service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
@@ -180,6 +190,31 @@ pub struct ServiceSpec {
     /// Where traffic from outside is sent: to any node (`Cluster`) or only to members on the node
     /// that received it (`Local`). `Local` needs type `NodePort` or `LoadBalancer`.
     pub external_traffic_policy: TrafficPolicy,
+    /// Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+    /// Client address ranges that the load balancer admits, as in `10.0.0.0/8`. Needs type
+    /// `LoadBalancer`. Default: any.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 43)))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// IP families of the Service: `SingleStack`, `PreferDualStack` or `RequireDualStack`. Default:
+    /// the primary family of the Kubernetes cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
+}
+
+/// IP families of a Service.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "Kubernetes defines these names")]
+pub enum IpFamilyPolicy {
+    /// One family.
+    SingleStack,
+    /// Both families, if the Kubernetes cluster has both.
+    PreferDualStack,
+    /// Both families.
+    RequireDualStack,
 }
 
 /// Type of the Service for clients.
@@ -219,6 +254,11 @@ pub struct NetworkPolicySpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub metrics_from: Vec<NetworkPolicyPeer>,
+    /// Additional egress rules, such as one for a trace collector. By default, the pods can reach
+    /// only DNS and each other.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub egress: Vec<NetworkPolicyEgressRule>,
 }
 
 impl Default for NetworkPolicySpec {
@@ -227,6 +267,7 @@ impl Default for NetworkPolicySpec {
             enabled: true,
             client_from: Vec::new(),
             metrics_from: Vec::new(),
+            egress: Vec::new(),
         }
     }
 }

@@ -8,6 +8,7 @@
 mod access;
 mod auth;
 mod operation;
+mod reserved;
 mod rules;
 mod schema;
 mod spec;
@@ -16,7 +17,7 @@ mod workload;
 
 pub use access::*;
 pub use auth::*;
-pub use rules::{NO_BACKUP, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
+pub use rules::{HOST_NAME, NO_BACKUP, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;
 pub use status::*;
@@ -38,8 +39,37 @@ pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.
 pub const ANNOTATION_ROTATE_CERTIFICATES: &str = "quorate.dev/rotate-certificates";
-/// Prefixes of labels and annotations that are the operator's.
-pub const RESERVED_PREFIXES: [&str; 2] = ["quorate.dev/", "app.kubernetes.io/"];
+/// The prefix of the operator's labels and annotations.
+pub const RESERVED_PREFIX: &str = "quorate.dev/";
+/// The other labels that the operator sets on every object.
+pub const RESERVED_LABELS: [&str; 5] = [
+    "app.kubernetes.io/component",
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/managed-by",
+    "app.kubernetes.io/name",
+    "app.kubernetes.io/part-of",
+];
+/// The names of the operator's volumes in a member's pod.
+pub const RESERVED_VOLUMES: [&str; 5] = [
+    "data",
+    "quorate-settings",
+    "tls-admin",
+    "tls-client",
+    "tls-peer",
+];
+/// The name of the member's container.
+pub const MEMBER_CONTAINER: &str = "quorate";
+/// The suffixes of the Secrets that the operator names after a cluster.
+pub const OWN_SECRETS: [&str; 5] = [
+    "peer-ca",
+    "peer-tls",
+    "client-ca",
+    "client-tls",
+    "client-credentials",
+];
+/// Flags that every member has on its command line. They are allowed in `spec.config`, but not as
+/// variables in `spec.env`.
+pub const GIVEN_FLAGS: [&str; 2] = ["log-format", "managed"];
 /// Settings of the node that the operator renders itself.
 pub const RESERVED_CONFIG: [&str; 27] = [
     "admin-cert-allowed-cn",

@@ -22,14 +22,25 @@ const fn rule(path: &'static [&'static str], rule: &'static str, message: &'stat
 }
 
 /// What this version does not do, and what to do instead.
-pub const NO_BACKUP: &str = "not available in this version; leave it out, and save all keys with `quorate list --values --output json`";
+pub const NO_BACKUP: &str = "not available in this version; remove it, and take backups with `kubectl quorate snapshot save FILE`";
 pub const NO_RESTORE: &str =
     "not available in this version; create the cluster with spec.bootstrap.new and write the data";
 /// Accepts no value.
 const NEVER: &str = "false";
 
-const NOT_RESERVED: &str =
-    "self.all(k, !k.startsWith('quorate.dev/') && !k.startsWith('app.kubernetes.io/'))";
+/// A DNS name, which may start with a wildcard. Its last label has a letter, unlike an IP address.
+pub const HOST_NAME: &str =
+    "^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$";
+
+const KEYS: &str = "self.all(k, !format.qualifiedName().validate(k).hasValue())";
+const KEYS_MESSAGE: &str =
+    "a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-', '_' and '.'";
+const POSITIVE: &str = "self.matches('[1-9]')";
+const POSITIVE_MESSAGE: &str = "must be a duration above zero, as in 15m or 1h30m";
+// CEL cannot parse days and weeks.
+const LIFETIME: &str = "self.duration.matches('[1-9].*[dw]') || duration(self.duration) >= duration(self.mode == 'CertManager' ? '1h' : '10m')";
+const LIFETIME_MESSAGE: &str =
+    "duration must be at least 10m, and at least 1h with mode CertManager";
 
 const LABELS: &str =
     "self.all(k, self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))";
@@ -85,17 +96,12 @@ pub(super) const RULES: &[CelRule] = &[
     rule(&["spec", "bootstrap", "restore"], NEVER, NO_RESTORE),
     rule(
         &["spec", "storage"],
-        "has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)",
-        "storageClassName cannot be changed; if no volume came of it, delete the KvCluster and create it again",
-    ),
-    rule(
-        &["spec", "storage"],
         "has(self.accessMode) == has(oldSelf.accessMode) && (!has(self.accessMode) || self.accessMode == oldSelf.accessMode)",
         "accessMode cannot be changed; if no volume came of it, delete the KvCluster and create it again",
     ),
     rule(
         &["spec", "storage", "size"],
-        "isQuantity(self) && quantity(self).compareTo(quantity('64Mi')) >= 0",
+        "self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) && quantity(self).compareTo(quantity('64Mi')) >= 0",
         "not a size of at least 64Mi",
     ),
     rule(
@@ -146,18 +152,8 @@ pub(super) const RULES: &[CelRule] = &[
     ),
     rule(
         &["spec", "extraVolumes"],
-        "!self.exists(v, v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))",
+        "!self.exists(v, has(v.mountPath) && v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))",
         OWN_FOLDERS,
-    ),
-    rule(
-        &["spec", "podMetadata", "labels"],
-        NOT_RESERVED,
-        "reserved prefix",
-    ),
-    rule(
-        &["spec", "podMetadata", "annotations"],
-        NOT_RESERVED,
-        "reserved prefix",
     ),
     rule(&["spec", "podMetadata", "labels"], LABELS, LABELS_MESSAGE),
     rule(
@@ -172,18 +168,94 @@ pub(super) const RULES: &[CelRule] = &[
     ),
     rule(
         &["spec", "resources"],
-        "!has(self.requests) || !has(self.limits) || ['cpu', 'memory'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)",
+        "!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)",
         "a request is more than its limit; raise the limit, or ask for less",
     ),
+    rule(&["spec", "podMetadata", "labels"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "podMetadata", "annotations"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "scheduling", "nodeSelector"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "service", "labels"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "service", "annotations"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "storage", "labels"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "storage", "annotations"], KEYS, KEYS_MESSAGE),
+    rule(&["spec", "service", "labels"], LABELS, LABELS_MESSAGE),
+    rule(&["spec", "storage", "labels"], LABELS, LABELS_MESSAGE),
     rule(
-        &["spec", "config"],
-        "!self.exists(k, k in ['admin-cert-allowed-cn','admin-cert-file','admin-key-file','admin-trusted-ca-file','admin-url','advertise-client-urls','cert-file','client-cert-auth','client-cert-optional','client-plaintext','data-dir','epoch','initial-advertise-peer-urls','initial-cluster','initial-cluster-state','key-file','listen-admin','listen-client-urls','listen-metrics-urls','listen-peer-urls','name','peer-cert-allowed-cn','peer-cert-file','peer-key-file','peer-trusted-ca-file','settings-file','trusted-ca-file'])",
-        "set by the operator",
+        &["spec", "resources"],
+        "!has(self.limits) || !('memory' in self.limits) || string(self.limits['memory']) == '0' || !quantity(string(self.limits['memory'])).isLessThan(quantity('1Mi'))",
+        "the memory limit is below 1Mi; write mebibytes as in 512Mi, because 512m is half a byte",
     ),
     rule(
-        &["spec", "config"],
-        "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','console','quota-backend-bytes'])",
-        "use spec.autoCompaction and spec.quotaBackendBytes, and spec.console",
+        &["spec", "image"],
+        "!self.repository.contains('@') && (has(self.digest) || !self.repository.matches(':[^/]*$'))",
+        "repository must not contain a tag or a digest; use spec.image.tag or spec.image.digest",
+    ),
+    rule(
+        &["spec", "autoCompaction"],
+        "self.retention.matches(self.mode == 'Revision' ? '^([+]?[0-9]+)?$' : '^([+]?[0-9]+|([0-9.]+[a-zµ]+)*)$')",
+        "retention must be a number with mode Revision, as in '1000', and a duration with mode Periodic, as in 1h",
+    ),
+    rule(
+        &["spec", "repair", "learnerDeadline"],
+        POSITIVE,
+        POSITIVE_MESSAGE,
+    ),
+    rule(
+        &["spec", "recovery", "minOutage"],
+        POSITIVE,
+        POSITIVE_MESSAGE,
+    ),
+    rule(
+        &["spec", "update", "progressDeadline"],
+        POSITIVE,
+        POSITIVE_MESSAGE,
+    ),
+    rule(&["spec", "tls", "peer"], LIFETIME, LIFETIME_MESSAGE),
+    rule(&["spec", "tls", "client"], LIFETIME, LIFETIME_MESSAGE),
+    rule(
+        &["spec", "tls", "client"],
+        "!has(self.extraNames) || size(self.extraNames) == 0 || self.mode in ['OperatorManaged', 'CertManager']",
+        "extraNames needs mode OperatorManaged or CertManager",
+    ),
+    rule(
+        &["spec", "tls", "client", "extraNames"],
+        "self.all(n, isIP(n) || n.matches('^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$'))",
+        "each entry must be an IP address or a lower-case DNS name, without a scheme or a port",
+    ),
+    rule(
+        &["spec", "service"],
+        "!has(self.nodePort) || self.type != 'ClusterIP'",
+        "nodePort needs type NodePort or LoadBalancer",
+    ),
+    rule(
+        &["spec", "service"],
+        "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'",
+        "loadBalancerSourceRanges needs type LoadBalancer",
+    ),
+    rule(
+        &["spec", "service", "loadBalancerSourceRanges"],
+        "self.all(r, isCIDR(r))",
+        "each entry must be an address range, as in 10.0.0.0/8",
+    ),
+    rule(
+        &["spec", "networkPolicy"],
+        "self.enabled || !has(self.egress) || size(self.egress) == 0",
+        "egress needs enabled to be true",
+    ),
+    rule(
+        &["spec", "auth"],
+        "(!has(self.users) || self.users.all(u, u.name != 'root')) && (!has(self.roles) || self.roles.all(r, r.name != 'root'))",
+        "the user and the role root are built in; remove them",
+    ),
+    rule(
+        &["spec", "auth"],
+        "!has(self.users) || self.users.all(u, !has(u.roles) || u.roles.all(n, n == 'root' || (has(self.roles) && self.roles.exists(r, r.name == n))))",
+        "a user has a role that is not declared; add it to spec.auth.roles",
+    ),
+    rule(
+        &["spec", "auth", "roles"],
+        "self.all(r, !has(r.permissions) || r.permissions.all(p, has(p.key) != has(p.prefix)))",
+        "each permission needs exactly one of key, prefix",
     ),
 ];
 
@@ -207,6 +279,8 @@ pub(super) const LIST_MAPS: &[(&[&str], &str)] = &[
     (&["spec", "auth", "roles"], "name"),
     (&["spec", "auth", "users"], "name"),
     (&["spec", "clientSecrets"], "name"),
+    (&["spec", "initContainers"], "name"),
+    (&["spec", "sidecars"], "name"),
     (&["status", "members"], "ordinal"),
     (&["status", "conditions"], "type"),
 ];

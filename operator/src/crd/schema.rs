@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
+use super::reserved;
 use super::rules::{LIST_MAPS, RULES};
 use super::spec::KvCluster;
 
@@ -17,8 +18,14 @@ use super::spec::KvCluster;
 const ITEMS_MAX: u64 = 64;
 const PROPERTIES_MAX: u64 = 64;
 const LENGTH_MAX: u64 = 1024;
+/// The syntax of a resource quantity that is not negative.
+const QUANTITY: &str = "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$";
+const DNS_LABEL: &str = "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$";
 /// Fields whose types are Kubernetes' own: documented there.
-const EMBEDDED: [&str; 12] = [
+const EMBEDDED: [&str; 15] = [
+    "initContainers",
+    "sidecars",
+    "egress",
     "resources",
     "podSecurityContext",
     "containerSecurityContext",
@@ -52,20 +59,19 @@ pub fn crd() -> Result<Value, serde_json::Error> {
     let mut crd = serde_json::to_value(KvCluster::crd())?;
     if let Some(schema) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
         for rule in RULES {
-            if let Some(node) = descend(schema, rule.path) {
-                let rules = node
-                    .entry("x-kubernetes-validations")
-                    .or_insert_with(|| json!([]));
-                let mut entry = json!({ "rule": rule.rule, "message": rule.message });
-                // Otherwise a rule that names `oldSelf` is not evaluated for new objects.
-                if rule.rule.contains("oldSelf.hasValue()") {
-                    entry["optionalOldSelf"] = json!(true);
-                }
-                if let Some(rules) = rules.as_array_mut() {
-                    rules.push(entry);
-                }
-            }
+            add_rule(schema, rule.path, rule.rule, rule.message);
         }
+        for rule in reserved::rules() {
+            add_rule(schema, rule.path, &rule.rule, &rule.message);
+        }
+        for list in ["initContainers", "sidecars"] {
+            let container = &mut schema["properties"]["spec"]["properties"][list]["items"];
+            container["required"] = json!(["image", "name"]);
+            container["properties"]["name"]["pattern"] = json!(DNS_LABEL);
+        }
+        // Without this default, kstatus reports a new object as ready until the operator writes its
+        // status.
+        schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
         for (path, key) in LIST_MAPS {
             if let Some(node) = descend(schema, path) {
                 node.insert("x-kubernetes-list-type".to_owned(), json!("map"));
@@ -75,6 +81,21 @@ pub fn crd() -> Result<Value, serde_json::Error> {
         bound(schema);
     }
     Ok(crd)
+}
+
+fn add_rule(schema: &mut Value, path: &[&str], rule: &str, message: &str) {
+    let Some(node) = descend(schema, path) else {
+        return;
+    };
+    let mut entry = json!({ "rule": rule, "message": message });
+    // Otherwise a rule that names `oldSelf` is not evaluated for new objects.
+    if rule.contains("oldSelf.hasValue()") {
+        entry["optionalOldSelf"] = json!(true);
+    }
+    let rules = node.entry("x-kubernetes-validations");
+    if let Some(rules) = rules.or_insert_with(|| json!([])).as_array_mut() {
+        rules.push(entry);
+    }
 }
 
 /// The schema of a `KvCluster`, against which manifests are checked.
@@ -132,6 +153,11 @@ fn bound(node: &mut Value) {
             if EMBEDDED.contains(&name.as_str()) {
                 strip(field, 0);
             }
+            if matches!(name.as_str(), "limits" | "requests")
+                && let Some(quantity) = field.get_mut("additionalProperties")
+            {
+                quantity["pattern"] = json!(QUANTITY);
+            }
             bound(field);
         }
     }
@@ -188,6 +214,9 @@ mod tests {
                 rule.path
             );
         }
+        for rule in reserved::rules() {
+            assert!(descend(schema, rule.path).is_some(), "{:?}", rule.path);
+        }
         for (path, _) in LIST_MAPS {
             assert!(descend(schema, path).is_some(), "no list at {path:?}");
         }
@@ -223,10 +252,15 @@ mod tests {
 
     #[test]
     fn crd_is_small_enough_for_client_side_apply() {
-        let yaml = crd_yaml().expect("yaml");
+        // kubectl stores the object as JSON in an annotation, and annotations are limited to 256 KiB.
         let json = serde_json::to_string(&crd().expect("json")).expect("text");
-        assert!(yaml.len() < 200 << 10, "{} bytes of YAML", yaml.len());
         assert!(json.len() < 200 << 10, "{} bytes of JSON", json.len());
+    }
+
+    #[test]
+    fn new_object_is_in_progress_for_kstatus() {
+        let status = &schema().expect("schema")["properties"]["status"];
+        assert_eq!(status["default"], json!({"observedGeneration": -1}));
     }
 
     #[test]

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    EnvVar, PodSecurityContext, ResourceRequirements, SecurityContext,
+    Container, EnvVar, PodSecurityContext, ResourceRequirements, SecurityContext,
 };
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -127,12 +127,30 @@ pub struct KvClusterSpec {
     /// restricted Pod Security Standard.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_security_context: Option<SecurityContext>,
+    /// Leave `runAsUser`, `runAsGroup` and `fsGroup` unset, so that the platform assigns them. Set
+    /// this on OpenShift. The platform must assign an `fsGroup`. Default: all three are 65532.
+    #[serde(
+        rename = "platformUserIDs",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub platform_user_ids: bool,
+    /// Containers that run to completion before the member starts. They can mount the volume
+    /// `data` and those of `extraVolumes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub init_containers: Vec<Container>,
+    /// Containers that run alongside the member. A member receives no client traffic while one of
+    /// its sidecars is not ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub sidecars: Vec<Container>,
     /// Environment variables of the members' containers. `POD_NAME` and names that start with
     /// `QUORATE_` are reserved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub env: Vec<EnvVar>,
-    /// Additional volumes, mounted into the members' containers.
+    /// Additional volumes of the members' pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub extra_volumes: Vec<ExtraVolume>,
@@ -268,14 +286,18 @@ pub struct Unavailable {}
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AdoptSpec {
-    /// UUID of the deleted cluster, as in the annotation `quorate.dev/cluster-uuid` of its volume
-    /// claims.
-    #[serde(rename = "clusterUUID")]
+    /// UUID of the deleted cluster. Data of any other cluster is rejected. Default: the UUID that
+    /// is stored on the volumes.
+    #[serde(
+        rename = "clusterUUID",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
     #[schemars(
         length(max = 36),
         regex(pattern = "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
     )]
-    pub cluster_uuid: String,
+    pub cluster_uuid: Option<String>,
 }
 
 /// Volumes of the members.
@@ -283,11 +305,11 @@ pub struct AdoptSpec {
 #[serde(rename_all = "camelCase", default)]
 pub struct StorageSpec {
     /// Size of each volume, as in `8Gi`, at least 64Mi. It can be increased, if the StorageClass
-    /// allows it. Default: `8Gi`.
+    /// allows it.
     #[schemars(length(max = 32))]
     pub size: String,
-    /// Name of the StorageClass. Immutable. Default: the default StorageClass; `""` disables
-    /// dynamic provisioning.
+    /// Name of the StorageClass. If it changes, the operator replaces the members one at a time.
+    /// Default: the default StorageClass; `""` disables dynamic provisioning.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
@@ -298,6 +320,14 @@ pub struct StorageSpec {
     /// Whether the volume of a member is kept (`Retain`) or deleted (`Delete`) when the cluster is
     /// scaled down.
     pub when_scaled: RetentionPolicy,
+    /// Labels added to the PVCs. The operator's own labels are reserved.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations added to the PVCs. The prefix `quorate.dev/` is reserved.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl Default for StorageSpec {
@@ -308,6 +338,8 @@ impl Default for StorageSpec {
             access_mode: AccessMode::default(),
             when_deleted: RetentionPolicy::Retain,
             when_scaled: RetentionPolicy::Delete,
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
         }
     }
 }

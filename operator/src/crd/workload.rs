@@ -62,15 +62,17 @@ pub struct LocalSecret {
     pub name: String,
 }
 
-/// A volume mounted into the members' containers.
+/// An additional volume of the members' pods.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ExtraVolume {
     /// The volume.
     pub volume: Volume,
-    /// Path in the container at which the volume is mounted.
+    /// Path at which the member's container mounts the volume. Default: only init containers and
+    /// sidecars mount it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512), regex(pattern = "^(/[^/]+)+$"))]
-    pub mount_path: String,
+    pub mount_path: Option<String>,
     /// Mount the volume read-only.
     #[serde(default)]
     pub read_only: bool,
@@ -110,11 +112,11 @@ pub struct SchedulingSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PodMetadata {
-    /// Labels. The prefixes `quorate.dev/` and `app.kubernetes.io/` are reserved.
+    /// Labels. The operator's own labels are reserved.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub labels: BTreeMap<String, String>,
-    /// Annotations. The prefixes `quorate.dev/` and `app.kubernetes.io/` are reserved.
+    /// Annotations. The prefix `quorate.dev/` is reserved.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub annotations: BTreeMap<String, String>,

@@ -1,8 +1,12 @@
-//! A tree against the resource's schema: unknown fields, types, enumerations, bounds.
+//! A tree against the resource's schema: unknown fields, types, enumerations, bounds, patterns and
+//! duplicate list keys.
 //!
-//! What the schema cannot say without patterns and rules is checked by `validate`.
+//! `validate` repeats the CEL rules.
+
+use std::collections::BTreeSet;
 
 use quorate_api::text::excerpt;
+use regex::Regex;
 use serde_json::{Map, Value, json};
 use serde_saphyr::Location;
 
@@ -63,6 +67,9 @@ fn value(tree: &Tree, schema: &Value, path: &str) -> Result<(), Wrong> {
         return Ok(());
     };
     let expected = schema.get("type").and_then(Value::as_str);
+    if schema.contains_key("x-kubernetes-int-or-string") {
+        return integer_or_string(tree, schema, path);
+    }
     match (&tree.node, expected) {
         // Null means the same as leaving the field out.
         (Node::Null, _) | (_, None) => Ok(()),
@@ -82,6 +89,19 @@ fn value(tree: &Tree, schema: &Value, path: &str) -> Result<(), Wrong> {
         }
         (Node::Bool(_), Some("boolean")) => Ok(()),
         (node, Some(expected)) => Err(wrong(tree.location, path, mismatch(node, expected))),
+    }
+}
+
+fn integer_or_string(tree: &Tree, schema: &Map<String, Value>, path: &str) -> Result<(), Wrong> {
+    match &tree.node {
+        Node::Null => Ok(()),
+        Node::Text(text) => string(tree, text, schema, path),
+        Node::Number(number) if number.as_f64().is_some_and(|it| it.fract() == 0.0) => Ok(()),
+        Node::Number(number) => {
+            let problem = format!("a fraction needs quotes here; write \"{number}\"");
+            Err(wrong(tree.location, path, problem))
+        }
+        node => Err(wrong(tree.location, path, mismatch(node, "string"))),
     }
 }
 
@@ -186,6 +206,21 @@ fn array(
             format!("has {count} items; {limit} are allowed"),
         ));
     }
+    let keys = schema.get("x-kubernetes-list-map-keys");
+    if let Some(key) = keys.and_then(|keys| keys[0].as_str()) {
+        let mut seen = BTreeSet::new();
+        for (index, item) in items.iter().enumerate() {
+            let name = item.field(key).and_then(Tree::text);
+            if let Some(name) = name.filter(|name| !seen.insert(*name)) {
+                let problem = format!("`{}` is there twice; keep one", excerpt(name));
+                return Err(wrong(
+                    item.location,
+                    &format!("{path}[{index}].{key}"),
+                    problem,
+                ));
+            }
+        }
+    }
     let Some(schema) = schema.get("items") else {
         return Ok(());
     };
@@ -216,7 +251,44 @@ fn string(tree: &Tree, text: &str, schema: &Map<String, Value>, path: &str) -> R
     {
         return Err(wrong(tree.location, path, "is empty"));
     }
-    Ok(())
+    match schema.get("pattern").and_then(Value::as_str) {
+        Some(pattern) if !Regex::new(pattern).is_ok_and(|regex| regex.is_match(text)) => {
+            let problem = format!("`{}` {}", excerpt(text), expectation(pattern));
+            Err(wrong(tree.location, path, problem))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Explains a pattern of the schema by an example.
+fn expectation(pattern: &str) -> String {
+    let known = [
+        (
+            "[smhdw]",
+            "is not a duration; write it as in `15m` or `1h30m`",
+        ),
+        (
+            "[KMGTPE]i",
+            "is not a quantity; write it as in `500m` or `512Mi`",
+        ),
+        (
+            r"[0-9]+\.[0-9]+\.",
+            "is not a version; write it as in `0.1.0`",
+        ),
+        (
+            "[0-9a-f]{8}",
+            "is not a lower-case UUID, as `status.clusterUUID` shows it",
+        ),
+        ("(/[^/]+)", "is not an absolute path without a final slash"),
+        (
+            "[-a-z0-9]",
+            "is not a valid name; use lower-case letters, digits and `-`",
+        ),
+    ];
+    match known.iter().find(|(part, _)| pattern.contains(part)) {
+        Some((_, words)) => (*words).to_owned(),
+        None => format!("does not match {pattern}"),
+    }
 }
 
 fn range(tree: &Tree, number: f64, schema: &Map<String, Value>, path: &str) -> Result<(), Wrong> {

@@ -1,10 +1,10 @@
-//! A cluster comes to be, or is taken over from its volumes.
+//! Creates a cluster, or hands over to `adopt` if its data already exists.
 //!
 //! Exactly one bootstrap instruction, to one volume and directory that are written down first.
 //! Should another directory be found there afterwards, nobody can know whether writes were
 //! acknowledged on the first, so the planner stops and a human decides.
 
-use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, note};
+use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note};
 use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
 use crate::observed::{LifeState, MembershipView, NodeState, NodeView, Seen, VolumeView};
@@ -32,7 +32,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         return begin(facts);
     };
     let Some(latch) = &record.bootstrap else {
-        return adopt(facts, cluster_uuid);
+        return adopt::finish(facts, cluster_uuid);
     };
     let volume = volume(facts, cluster_uuid, latch)?;
     let volume = match volume {
@@ -75,114 +75,34 @@ fn next(facts: &Facts) -> Result<Step, Note> {
 /// need is made before the first of them (H63).
 fn begin(facts: &Facts) -> Result<Step, Note> {
     // `identity` has looked at these volumes; here it matters that they could be read at all.
-    let volumes = match &facts.observed.volumes {
-        Seen::Known(volumes) => volumes,
-        Seen::Unknown(why) => {
-            return Err(waiting(format!("The volumes could not be read: {why}.")));
-        }
-    };
-    let known = match facts.desired.bootstrap {
-        Bootstrap::New => facts.own_lost_cluster(),
-        Bootstrap::Adopt(cluster_uuid) => Some(cluster_uuid),
-    };
-    let Some(cluster_uuid) = known else {
-        return Ok(Step::Latch(Latch::Identity {
-            cluster_uuid: facts.observed.entropy.cluster_uuid,
-            bootstrap: BootstrapRecord {
-                state: BootstrapState::Pending,
-                slot: FIRST,
-                member: facts.observed.entropy.member_id,
-                incarnation: 1,
-                volume: None,
-                directory: None,
-                completed_at: None,
-            },
-        }));
-    };
-    let is_of_it = |volume: &&VolumeView| is_of(volume, cluster_uuid);
-    match volumes.values().any(|volume| is_of_it(&volume)) {
-        true => Ok(Step::Latch(Latch::Adopting { cluster_uuid })),
-        false => Err(note(
-            Reason::AdoptionRequired,
-            format!(
-                "spec.bootstrap.adopt names cluster {cluster_uuid}, and no volume here is of it. Bring \
-                 its volumes back under their names, or correct the UUID."
-            ),
-        )),
+    if let Seen::Unknown(why) = &facts.observed.volumes {
+        return Err(waiting(format!("The volumes could not be read: {why}.")));
     }
-}
-
-fn is_of(volume: &VolumeView, cluster_uuid: ClusterUuid) -> bool {
-    let stamp = volume.stamp.as_ref();
-    stamp.is_some_and(|stamp| stamp.cluster_uuid == cluster_uuid)
-}
-
-/// Takes a cluster over whose members run and agree on who they are.
-fn adopt(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, Note> {
-    let refused = |message: String| note(Reason::AdoptionRequired, message);
-    let membership = match &facts.observed.membership {
-        Seen::Known(membership) if membership.cluster_uuid == cluster_uuid => membership,
-        Seen::Known(membership) => {
-            return Err(refused(format!(
-                "The members that answer are of cluster {}, not of {cluster_uuid}.",
-                membership.cluster_uuid
-            )));
-        }
-        Seen::Unknown(why) => return start(facts, cluster_uuid, why),
-    };
-    let first = membership
-        .members
-        .iter()
-        .filter_map(|(id, member)| Some((member.slot?, *id)))
-        .min();
-    let Some((slot, member)) = first else {
-        return Err(refused(
-            "No member of that cluster has an address of this object.".to_owned(),
-        ));
-    };
-    Ok(Step::Latch(Latch::Done {
-        cluster_uuid,
+    if let Bootstrap::Adopt(wanted) = facts.desired.bootstrap {
+        return adopt::begin(facts, wanted);
+    }
+    if let Some(cluster_uuid) = facts.own_lost_cluster() {
+        return adopt::begin(facts, Some(cluster_uuid));
+    }
+    // A new identity could never be changed, and would keep the user from adopting this volume.
+    if let Some((_, volume)) = facts.unstamped().find(|(slot, _)| **slot == FIRST) {
+        let claim = facts.claim(FIRST, volume);
+        let choice = adopt::choice(facts, None);
+        let message = format!("{claim} already exists and may hold data. {choice}");
+        return Err(note(Reason::AdoptionRequired, message));
+    }
+    Ok(Step::Latch(Latch::Identity {
+        cluster_uuid: facts.observed.entropy.cluster_uuid,
         bootstrap: BootstrapRecord {
-            state: BootstrapState::Done,
-            slot,
-            member,
-            incarnation: facts.next_incarnation(slot).saturating_sub(1),
+            state: BootstrapState::Pending,
+            slot: FIRST,
+            member: facts.observed.entropy.member_id,
+            incarnation: 1,
             volume: None,
             directory: None,
-            completed_at: Some(facts.observed.now),
+            completed_at: None,
         },
-        cluster_id: membership.cluster_id,
-        epoch: membership.epoch,
     }))
-}
-
-/// Nobody can answer before the set runs: as many slots as there are volumes.
-fn start(facts: &Facts, cluster_uuid: ClusterUuid, why: &str) -> Result<Step, Note> {
-    let Seen::Known(slots) = &facts.observed.slots else {
-        return Err(waiting("The pods could not be read."));
-    };
-    let volumes = facts.observed.volumes.known().into_iter().flatten();
-    let ours = volumes.filter(|(_, volume)| is_of(volume, cluster_uuid));
-    let needed = ours.map(|(slot, _)| slot.count()).max().unwrap_or(0);
-    if slots.count.unwrap_or(0) < needed {
-        return Ok(Step::SetSlots {
-            count: needed,
-            was: slots.count,
-        });
-    }
-    let is_empty = |slot: u32| facts.node(Slot(slot)) == Some(&NodeState::Unjoined);
-    if (0..needed).all(is_empty) {
-        return Err(note(
-            Reason::BootstrapLost,
-            format!(
-                "The volumes of cluster {cluster_uuid} are empty. Delete this object and its claims, \
-                 and create it again."
-            ),
-        ));
-    }
-    Err(waiting(format!(
-        "Cluster {cluster_uuid} is taken over from its volumes, and no quorum of it answers yet: {why}."
-    )))
 }
 
 /// The first member's volume, or the step that makes it.
@@ -197,11 +117,23 @@ fn volume<'a>(
         .map_err(|why| waiting(format!("The volumes could not be read: {why}.")))?;
     let issued = latch.state == BootstrapState::Issued;
     let pod = facts.pod(FIRST);
+    let is_wrong_class =
+        |volume: &VolumeView| volume.never_provided && volume.other_class.is_some();
+    let has_set = facts
+        .observed
+        .slots
+        .known()
+        .is_some_and(|it| it.count.is_some());
     match volume {
         None if issued => Err(lost("its volume is gone")),
         None => Ok(Err(Step::EnsureVolume { stamp, adopt: None })),
-        // Of an earlier object of this name, and never provided: nothing is lost with it.
-        Some(volume) if volume.never_provided && volume.stamp.as_ref() != Some(&stamp) => {
+        // The StatefulSet would recreate the PVC with the class that the user has corrected.
+        Some(volume) if is_wrong_class(volume) && has_set => Ok(Err(Step::DeleteSlots)),
+        // A volume that was never provided holds no data.
+        Some(volume)
+            if is_wrong_class(volume)
+                || (volume.never_provided && volume.stamp.as_ref() != Some(&stamp)) =>
+        {
             match volume.deleting {
                 true => Err(waiting(format!("An old claim of {pod} is being deleted."))),
                 false => Ok(Err(Step::DeleteVolume {
@@ -216,7 +148,7 @@ fn volume<'a>(
         Some(volume) if volume.stamp.as_ref() != Some(&stamp) => Err(note(
             Reason::StaleVolume,
             format!(
-                "{} was not made for this cluster. Move it away. Nothing was changed.",
+                "{} was not created for this cluster. If you do not need its data, delete it.",
                 facts.claim(FIRST, volume)
             ),
         )),

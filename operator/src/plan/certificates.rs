@@ -9,7 +9,7 @@ use crate::certificates::{self, Encryption, Problem, next};
 use crate::observed::Seen;
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    if facts.cluster().is_none() {
+    if !facts.may_start_pods() {
         return Decision::Pass;
     }
     let uses = match &facts.observed.encryption {

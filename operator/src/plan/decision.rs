@@ -91,6 +91,10 @@ pub enum Reason {
     ExpansionUnknown,
     /// The spec asks for less than the volumes have.
     ShrinkRefused,
+    /// Members are replaced so that their volumes have the StorageClass of the spec.
+    ChangingStorageClass,
+    /// The StorageClass cannot be changed until the user does something.
+    StorageClassBlocked,
     /// Certificates that somebody else provides are not there or cannot be used.
     CertificatesMissing,
     /// Members keep their certificates for peers: with those that the spec names, they would refuse
@@ -137,6 +141,8 @@ impl Reason {
             Reason::NotExpandable => "NotExpandable",
             Reason::ExpansionUnknown => "ExpansionUnknown",
             Reason::ShrinkRefused => "ShrinkRefused",
+            Reason::ChangingStorageClass => "ChangingStorageClass",
+            Reason::StorageClassBlocked => "StorageClassBlocked",
             Reason::CertificatesMissing => "CertificatesMissing",
             Reason::CertificatesRefused => "CertificatesRefused",
             Reason::SettingsPending => "SettingsPending",
@@ -180,6 +186,7 @@ impl Reason {
                 | Reason::NotExpandable
                 | Reason::ExpansionUnknown
                 | Reason::ShrinkRefused
+                | Reason::StorageClassBlocked
                 | Reason::SettingsRefused
                 | Reason::PasswordMissing
                 | Reason::RecoveryRefused

@@ -47,7 +47,9 @@ fn sized<'a>(facts: &Facts<'a>) -> Vec<Sized<'a>> {
     };
     let ours = |volume: &VolumeView| {
         let stamp = volume.stamp.as_ref();
-        stamp.is_some_and(|stamp| Some(stamp.cluster_uuid) == facts.cluster()) && !volume.deleting
+        // A volume of another class is replaced by one that has the new size.
+        let stays = !volume.deleting && volume.other_class.is_none();
+        stamp.is_some_and(|stamp| Some(stamp.cluster_uuid) == facts.cluster()) && stays
     };
     let found = volumes.range(..Slot(slots.count.unwrap_or(0)));
     let found = found.filter(|(_, volume)| ours(volume));
@@ -264,6 +266,9 @@ fn grow(facts: &Facts, volume: &Sized, wanted: u64, verdicts: &mut Vec<Verdict>)
     let pod = facts.pod(slot);
     match volume.volume.growth {
         Growth::Unmounted { since } => remount(facts, slot, since, verdicts),
+        _ if volume.requested != wanted => {
+            waiting(format!("The PVC of {pod} does not request {size} yet."))
+        }
         _ => waiting(format!("The volume of {pod} is growing to {size}.")),
     }
 }

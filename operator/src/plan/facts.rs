@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::step::{Failed, Step};
-use crate::desired::Desired;
+use crate::desired::{Bootstrap, Desired};
 use crate::ids::{ClusterUuid, MemberId, Slot};
 use crate::observed::{
     InstanceView, LifeState, MemberView, MembershipView, NodeState, Observed, Role, Seen, Stamp,
@@ -82,6 +82,19 @@ impl<'a> Facts<'a> {
         self.observed.record.cluster_uuid
     }
 
+    /// Returns whether pods may be started: the cluster's identity is recorded, or only its members
+    /// can report it.
+    pub fn may_start_pods(&self) -> bool {
+        let adopts = matches!(self.desired.bootstrap, Bootstrap::Adopt(_));
+        self.cluster().is_some() || (adopts && self.unstamped().next().is_some())
+    }
+
+    /// Returns the volumes that may hold data and have no stamp.
+    pub fn unstamped(&self) -> impl Iterator<Item = (&'a Slot, &'a VolumeView)> + use<'a> {
+        let volumes = self.observed.volumes.known().into_iter().flatten();
+        volumes.filter(|(_, it)| it.stamp.is_none() && !it.never_provided && !it.deleting)
+    }
+
     pub fn operation(&self) -> Option<&'a Operation> {
         self.observed.record.operation.as_ref()
     }
@@ -144,7 +157,7 @@ impl<'a> Facts<'a> {
     /// A slot's volume, as the subject of a sentence.
     pub fn claim(&self, slot: Slot, volume: &VolumeView) -> String {
         match &volume.name {
-            Some(name) => format!("Claim {name}"),
+            Some(name) => format!("PVC {name}"),
             None => format!("The volume of {}", self.pod(slot)),
         }
     }

@@ -2,33 +2,64 @@
 //!
 //! Waking never bootstraps a cluster: it starts the same slots on the same volumes.
 
-use super::guard::{Guard, REMOVE_LEARNER, pass};
 use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, quorum};
-use crate::ids::{MemberId, Slot};
+use crate::ids::Slot;
 use crate::observed::Seen;
 use crate::record::{Hibernate, Operation, OperationKind};
 
-/// Before going to sleep: the members must be known, settled and in good health.
-const SLEEP: &[Guard] = REMOVE_LEARNER;
-
-pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
-    let awake = facts.observed.record.is_bootstrapped() && facts.operation().is_none();
-    if !awake || !facts.desired.hibernate {
+/// Begins to hibernate. This needs no quorum, because it changes neither membership nor data (H69).
+pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
+    let record = &facts.observed.record;
+    let (Seen::Known(slots), Seen::Known(volumes)) =
+        (&facts.observed.slots, &facts.observed.volumes)
+    else {
+        return Decision::Pass;
+    };
+    if !facts.desired.hibernate || !may_interrupt(facts) {
         return Decision::Pass;
     }
-    let nobody = MemberId(u64::MAX);
-    if let Err(note) = pass(SLEEP, facts, nobody, verdicts) {
-        return Decision::Wait(note);
+    let postponed = |why: String| Decision::Mention(note(Reason::Hibernating, why));
+    if !record.is_bootstrapped() {
+        return postponed("The cluster hibernates as soon as it has been created.".to_owned());
     }
-    let bound = facts.bound().unwrap_or(1);
+    if let Some((slot, _)) = volumes.iter().find(|(_, volume)| volume.deleting) {
+        return postponed(format!(
+            "The cluster does not hibernate yet, because the PVC of {} is being deleted. Stopping \
+             the pod would delete its data.",
+            facts.pod(*slot)
+        ));
+    }
+    let last = record.last_members.keys().map(|slot| slot.count());
+    let bound = facts.bound().or_else(|| last.chain(slots.count).max());
+    let size = match facts.membership {
+        Some(_) => facts.voters.len(),
+        None => record.last_voters().count(),
+    };
     Decision::Act(Step::WriteIntent(Operation {
         id: facts.fresh_operation_id(),
         started_at: facts.observed.now,
         kind: OperationKind::Hibernate(Hibernate {
-            size: u32::try_from(facts.voters.len()).unwrap_or(u32::MAX),
-            top: Slot(bound.saturating_sub(1)),
+            size: u32::try_from(size).unwrap_or(u32::MAX),
+            top: Slot(bound.unwrap_or(1).saturating_sub(1)),
         }),
     }))
+}
+
+/// Returns whether the operation in progress may be dropped. It starts again from live facts after
+/// the cluster has woken (H11). A membership change finishes first, unless it has no quorum.
+fn may_interrupt(facts: &Facts) -> bool {
+    match facts.operation().map(|operation| &operation.kind) {
+        None | Some(OperationKind::Update(_)) => true,
+        Some(OperationKind::Hibernate(_)) => false,
+        // Pods that the recreated StatefulSet does not own yet would not stop.
+        Some(OperationKind::ExpandVolumes(_)) => {
+            let slots = facts.observed.slots.known();
+            slots.is_some_and(|slots| slots.count.is_some())
+        }
+        Some(
+            OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_) | OperationKind::Replace(_),
+        ) => facts.membership.is_none(),
+    }
 }
 
 /// Sleeps, stays asleep, or wakes.

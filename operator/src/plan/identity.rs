@@ -2,7 +2,7 @@
 //!
 //! What looks like ours and is not must never be bound, joined or deleted by us: a human decides.
 
-use super::{Decision, Facts, Reason, Verdict, note};
+use super::{Decision, Facts, Reason, Verdict, adopt, note};
 use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
 use crate::observed::{NodeState, Seen, Stamp, VolumeView};
@@ -39,14 +39,18 @@ pub fn conflict(facts: &Facts) -> Option<Conflict> {
         .find_map(|(slot, volume)| of_volume(facts, *slot, volume))
 }
 
-fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
-    let theirs = match state {
-        NodeState::Unjoined => return None,
+fn cluster_of(state: &NodeState) -> Option<ClusterUuid> {
+    match state {
+        NodeState::Unjoined => None,
         NodeState::Joined { cluster_uuid, .. } | NodeState::Removed { cluster_uuid, .. } => {
             Some(*cluster_uuid)
         }
         NodeState::Refusing { cluster_uuid, .. } => *cluster_uuid,
-    }?;
+    }
+}
+
+fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
+    let theirs = cluster_of(state)?;
     match facts.cluster() {
         Some(ours) if ours != theirs => Some(Conflict {
             reason: Reason::ClusterIdMismatch,
@@ -75,7 +79,7 @@ fn of_volume(facts: &Facts, slot: Slot, volume: &VolumeView) -> Option<Conflict>
         return Some(Conflict {
             reason: Reason::StaleVolume,
             message: format!(
-                "{} belongs to cluster {}, not to {ours}. Move it away. Nothing was changed.",
+                "{} belongs to cluster {}, not to {ours}. If you do not need its data, delete it.",
                 facts.claim(slot, volume),
                 stamp.cluster_uuid
             ),
@@ -118,15 +122,22 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
     }
     let pod = facts.pod(slot);
     let message = match facts.desired.bootstrap {
-        Bootstrap::Adopt(wanted) if wanted == theirs => return None,
-        Bootstrap::Adopt(wanted) => format!(
+        Bootstrap::Adopt(Some(wanted)) if wanted == theirs => return None,
+        Bootstrap::Adopt(None) => {
+            let other = clusters(facts).find(|other| *other != theirs)?;
+            format!(
+                "The volumes hold data of two clusters, {theirs} and {other}. Set \
+                 spec.bootstrap.adopt.clusterUUID, and delete the PVCs of the other cluster."
+            )
+        }
+        Bootstrap::Adopt(Some(wanted)) => format!(
             "{pod} has a volume with data of cluster {theirs}, and spec.bootstrap.adopt names {wanted}. \
-             Name the right cluster, or move the data away. Nothing was changed."
+             Correct the UUID, or delete that volume. Nothing was changed."
         ),
         Bootstrap::New => format!(
             "{pod} has a volume with data of cluster {theirs}, left by an earlier object of this name. \
              {} Nothing was changed.",
-            choice(facts, theirs)
+            adopt::choice(facts, Some(theirs))
         ),
     };
     Some(Conflict {
@@ -135,20 +146,10 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
     })
 }
 
-/// Both ways out, ready to be copied.
-fn choice(facts: &Facts, theirs: ClusterUuid) -> String {
-    let object = &facts.observed.object;
-    let name = &object.name;
-    let Some(namespace) = &object.namespace else {
-        return format!(
-            "To take the data over, write into the manifest under spec: \
-             bootstrap: {{adopt: {{clusterUUID: {theirs}}}}}. To start empty, move the data away."
-        );
-    };
-    format!(
-        "To take the data over: kubectl -n {namespace} patch kvc {name} --type=merge -p \
-         '{{\"spec\":{{\"bootstrap\":{{\"new\":null,\"adopt\":{{\"clusterUUID\":\"{theirs}\"}}}}}}}}'. To \
-         start empty and lose it: kubectl -n {namespace} delete pvc -l \
-         app.kubernetes.io/instance={name}."
-    )
+/// Returns the clusters that the stamps and the running members name.
+fn clusters<'a>(facts: &'a Facts) -> impl Iterator<Item = ClusterUuid> + 'a {
+    let volumes = facts.observed.volumes.known().into_iter().flatten();
+    let stamped = volumes.filter_map(|(_, volume)| Some(volume.stamp.as_ref()?.cluster_uuid));
+    let nodes = facts.observed.nodes.keys();
+    stamped.chain(nodes.filter_map(|slot| cluster_of(facts.node(*slot)?)))
 }

@@ -10,6 +10,7 @@
 //! PURE. Assumes that `Observed` was read in this pass and that a membership came from a
 //! linearizable read. Must not know: clients, clocks, randomness, files, pods, processes.
 
+mod adopt;
 mod auth;
 mod bootstrap;
 mod certificates;
@@ -33,6 +34,7 @@ mod scale_down;
 mod scale_up;
 mod settings;
 mod step;
+mod storage_class;
 mod transfer;
 mod update;
 mod volumes;
@@ -43,6 +45,7 @@ pub use guard::Verdict;
 pub use identity::conflict;
 pub use recover::{has_lost_its_data, what_is_known};
 pub use step::{Failed, Latch, Outcome, Step};
+pub use storage_class::is_move;
 
 use crate::desired::Desired;
 use crate::observed::Observed;
@@ -124,16 +127,18 @@ const RULES: &[Rule] = &[
     rule("bootstrap", RunWhen::Idle, bootstrap::decide),
     rule("slots", RunWhen::Waiting, objects::raise_slots),
     rule("leftovers", RunWhen::Waiting, leftovers::decide),
+    rule("claim-template", RunWhen::Waiting, storage_class::template),
     rule("outdated", RunWhen::Waiting, update::broken),
     rule("claims", RunWhen::Waiting, expand::ask),
     rule("restart", RunWhen::DespiteConflict, restart::decide),
     rule("replace", RunWhen::Idle, replace::decide),
     rule("promote", RunWhen::Idle, scale_up::promote),
-    rule("hibernate", RunWhen::Idle, hibernate::decide),
+    rule("hibernate", RunWhen::Waiting, hibernate::decide),
     rule("scale-down", RunWhen::Idle, scale_down::decide),
     rule("scale-up", RunWhen::Idle, scale_up::decide),
     rule("scale-down", RunWhen::Idle, scale_down::decide_out_of_range),
     rule("update", RunWhen::Idle, update::decide),
+    rule("storage-class", RunWhen::Idle, storage_class::decide),
     rule("volumes", RunWhen::Idle, expand::decide),
     rule("settings", RunWhen::Idle, settings::decide),
     rule("transfer-leader", RunWhen::Idle, requests::lead),

@@ -6,8 +6,7 @@ use crate::observed::Seen;
 use crate::record::OperationKind;
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    // Their content carries the cluster's identity, which must be latched first.
-    if facts.cluster().is_none() {
+    if !facts.may_start_pods() {
         return Decision::Pass;
     }
     match &facts.observed.objects_due {
@@ -68,7 +67,8 @@ pub(super) fn raise_slots(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
 pub(super) fn raise_to(facts: &Facts, slot: Slot) -> Option<Step> {
     let was = facts.observed.slots.known()?.count;
     (was.unwrap_or(0) < slot.count()).then(|| Step::SetSlots {
-        count: slot.count(),
+        // A set that is recreated must keep the pods of all members.
+        count: slot.count().max(facts.bound().unwrap_or(0)),
         was,
     })
 }

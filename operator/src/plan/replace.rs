@@ -7,7 +7,7 @@
 use super::guard::{CHOOSE_VICTIM, REMOVE_LEARNER, REMOVE_VOTER, pass};
 use super::newcomer::{self, Arrival};
 use super::transfer::hand_over;
-use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note};
+use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, storage_class};
 use crate::crd::ANNOTATION_REPLACE_MEMBER;
 use crate::desired::RepairPolicy;
 use crate::ids::{MemberId, Slot};
@@ -48,7 +48,7 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
         })
     };
     if facts.desired.asks_to_replace(slot, member) {
-        return found("a human asked for it".to_owned(), RepairPolicy::Replace);
+        return found("a user requested it".to_owned(), RepairPolicy::Replace);
     }
     if let Some(what) = by_volume(facts, member, slot) {
         return found(what, repair.lost_volume);
@@ -171,25 +171,27 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
             let message = format!("{place} is to be replaced: {what}. {}", refusal.message);
             return Decision::Wait(note(refusal.reason, message));
         }
-        return Decision::Act(Step::WriteIntent(Operation {
-            id: facts.fresh_operation_id(),
-            started_at: facts.observed.now,
-            kind: OperationKind::Replace(Replace {
-                old_member: member,
-                old_life: facts.life(slot).map(|life| life.uid.clone()),
-                old_volume: facts
-                    .volume(slot)
-                    .ok()
-                    .flatten()
-                    .map(|volume| volume.uid.clone()),
-                evidence: what,
-                transfer: None,
-                newcomer: newcomer::begin(facts, slot),
-                abort: None,
-            }),
-        }));
+        return begin(facts, slot, member, what);
     }
     reported.map_or(Decision::Pass, Decision::Wait)
+}
+
+/// Records the intent to replace a member.
+pub(super) fn begin(facts: &Facts, slot: Slot, member: MemberId, evidence: String) -> Decision {
+    let volume = facts.volume(slot).ok().flatten();
+    Decision::Act(Step::WriteIntent(Operation {
+        id: facts.fresh_operation_id(),
+        started_at: facts.observed.now,
+        kind: OperationKind::Replace(Replace {
+            old_member: member,
+            old_life: facts.life(slot).map(|life| life.uid.clone()),
+            old_volume: volume.map(|volume| volume.uid.clone()),
+            evidence,
+            transfer: None,
+            newcomer: newcomer::begin(facts, slot),
+            abort: None,
+        }),
+    }))
 }
 
 pub(super) fn resume(
@@ -223,6 +225,7 @@ fn remove(
     let lost = evidence(facts)
         .into_iter()
         .any(|lost| lost.member == member && lost.replace);
+    let lost = lost || storage_class::may_move(facts, member);
     if !lost && facts.observed.volumes.known().is_some() {
         return end(operation, Outcome::Aborted);
     }

@@ -85,7 +85,7 @@ fn serves(facts: &Facts, slot: Slot, life: &InstanceView) -> bool {
 }
 
 /// Both find it so, and have for as long as the spec asks.
-fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bool {
+pub(super) fn is_settled(facts: &Facts, id: MemberId, life: &InstanceView) -> bool {
     let since = life.ready_since.unwrap_or(facts.observed.now);
     let long_enough =
         life.ready_since.is_none() || facts.observed.now >= since.plus(facts.desired.min_ready_ms);
@@ -301,6 +301,6 @@ fn waiting_for(
     }
     note(
         Reason::Updating,
-        format!("{what} is to serve again before the next is stopped{trouble}."),
+        format!("Waiting for {what} to be ready{trouble}."),
     )
 }

@@ -38,8 +38,13 @@ pub(super) fn fresh(
             adopt: None,
         }),
         Some(volume) if volume.deleting => release(facts, slot, volume, reason),
+        // The user has corrected a StorageClass that provides no volume.
+        Some(volume) if volume.never_provided && volume.other_class.is_some() => {
+            let uid = volume.uid.clone();
+            Decision::Act(Step::DeleteVolume { slot, uid })
+        }
         Some(volume) if volume.stamp.as_ref() == Some(&wanted) => mounted(facts, slot, volume),
-        Some(volume) => displace(facts, wanted, volume, condemned),
+        Some(volume) => displace(facts, wanted, volume, (condemned, reason)),
     }
 }
 
@@ -92,11 +97,11 @@ fn displace(
     facts: &Facts,
     wanted: Stamp,
     volume: &VolumeView,
-    condemned: Option<&VolumeUid>,
+    (condemned, reason): (Option<&VolumeUid>, Reason),
 ) -> Decision {
     let (slot, uid) = (wanted.slot, volume.uid.clone());
     let Some(stamp) = &volume.stamp else {
-        return claim_unstamped(facts, wanted, volume, condemned);
+        return claim_unstamped(facts, wanted, volume, (condemned, reason));
     };
     let home = facts
         .volume(stamp.slot)
@@ -132,7 +137,7 @@ fn claim_unstamped(
     facts: &Facts,
     wanted: Stamp,
     volume: &VolumeView,
-    condemned: Option<&VolumeUid>,
+    (condemned, reason): (Option<&VolumeUid>, Reason),
 ) -> Decision {
     let (slot, uid) = (wanted.slot, volume.uid.clone());
     if condemned == Some(&uid) {
@@ -171,12 +176,16 @@ fn claim_unstamped(
             }
         }
     }
+    let claim = facts.claim(slot, volume);
+    // The StatefulSet controller often recreates a PVC before the operator does (H68).
+    if !on_it || facts.node(slot).is_none() {
+        let pod = facts.pod(slot);
+        let message =
+            format!("{claim} has no owner yet. Waiting for {pod} to report whether it is empty.");
+        return Decision::Wait(note(reason, message));
+    }
     Decision::Wait(note(
         Reason::StaleVolume,
-        format!(
-            "{} has no mark of its owner, and is not known to be empty. Move it away. Nothing was \
-                 changed.",
-            facts.claim(slot, volume)
-        ),
+        format!("{claim} holds data of another member. If you do not need that data, delete it."),
     ))
 }

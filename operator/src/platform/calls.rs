@@ -16,14 +16,8 @@ use crate::record::{BootstrapState, Record};
 
 use super::auth::Declaration;
 use super::members::{
-    Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members, settle,
+    Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members, leader_slot, settle,
 };
-
-pub(super) fn leader_slot(view: &MembershipView) -> Option<Slot> {
-    view.leader
-        .and_then(|leader| view.members.get(&leader))
-        .and_then(|member| member.slot)
-}
 
 /// The slots whose members can say what the membership is, the last leader first: it answers
 /// without asking another.

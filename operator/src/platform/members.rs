@@ -213,18 +213,36 @@ impl<A: Addresses> Members<A> {
     pub async fn membership(&mut self, slots: &[Slot]) -> Seen<MembershipView> {
         let mut silence = "no member runs that could be asked".to_owned();
         for slot in slots {
-            let request = pb::MembershipRequest { local: false };
-            let call = async |mut client: Client| client.membership(request).await;
-            match self.ask(*slot, MEMBERSHIP_TIMEOUT, call).await {
-                Ok(answer) => match view(&self.addresses, &answer) {
-                    Ok(view) => return Seen::Known(view),
-                    Err(wrong) => silence = format!("slot {slot} answered nonsense: {wrong}"),
-                },
-                Err(error) => silence = error.to_string(),
-            }
+            let view = match self.membership_of(*slot).await {
+                Ok(view) => view,
+                Err(why) => {
+                    silence = why;
+                    continue;
+                }
+            };
+            // Only the leader knows which followers are in contact and up to date (H68).
+            let mut unasked = slots.iter().skip_while(|it| *it != slot).skip(1);
+            return Seen::Known(match unasked.find(|it| Some(**it) == leader_slot(&view)) {
+                Some(leader) => self.membership_of(*leader).await.unwrap_or(view),
+                None => view,
+            });
         }
         Seen::Unknown(silence)
     }
+
+    async fn membership_of(&mut self, slot: Slot) -> Result<MembershipView, String> {
+        let request = pb::MembershipRequest { local: false };
+        let call = async |mut client: Client| client.membership(request).await;
+        let answer = self.ask(slot, MEMBERSHIP_TIMEOUT, call).await;
+        view(&self.addresses, &answer.map_err(|error| error.to_string())?)
+            .map_err(|why| format!("ordinal {slot} sent an invalid response: {why}"))
+    }
+}
+
+pub(super) fn leader_slot(view: &MembershipView) -> Option<Slot> {
+    view.leader
+        .and_then(|leader| view.members.get(&leader))
+        .and_then(|member| member.slot)
 }
 
 async fn limited<T>(
@@ -252,13 +270,13 @@ pub(super) fn settle(through: Slot, answer: pb::ChangeResponse) -> Result<(), Er
             _ => Error::Refused(refused.message),
         }),
         None => Err(Error::Unanswered(format!(
-            "slot {through} gave an empty answer"
+            "ordinal {through} gave an empty answer"
         ))),
     }
 }
 
 fn failed(slot: Slot, status: &Status, security: &Security) -> Error {
-    let text = format!("slot {slot}: {}", why(status, security));
+    let text = format!("ordinal {slot}: {}", why(status, security));
     match status.code() {
         Code::InvalidArgument | Code::FailedPrecondition | Code::AlreadyExists | Code::NotFound => {
             Error::Refused(text)

@@ -3,7 +3,7 @@
 //! Healthy: the loop goes round. Ready: the API server answered and knows our resource; an operator
 //! that waits for the Lease is ready too. Must not know: clusters.
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
@@ -19,6 +20,7 @@ use super::metrics::Metrics;
 
 /// A loop that has not gone round for this long hangs.
 const HUNG: Duration = Duration::from_secs(90);
+const BACKLOG: i32 = 128;
 
 pub struct Shared {
     pub metrics: Metrics,
@@ -50,10 +52,26 @@ pub async fn serve(
         .await
 }
 
+/// Listens on an address. A wildcard address accepts both IP families, if the host has IPv6.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
+    if address.ip().is_unspecified()
+        && let Ok(listener) = dual_stack(address.port())
+    {
+        return Ok(listener);
+    }
     TcpListener::bind(address)
         .await
         .map_err(|error| format!("cannot listen on {address}: {error}; choose another --listen"))
+}
+
+fn dual_stack(port: u16) -> std::io::Result<TcpListener> {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
+    socket.set_only_v6(false)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
 }
 
 async fn healthz(State(board): State<Board>) -> impl IntoResponse {

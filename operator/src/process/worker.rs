@@ -168,7 +168,7 @@ impl Worker {
             namespace: Some(self.key.namespace.clone()),
             ..ObjectReference::default()
         });
-        let note = noted(said.note);
+        let note = noted(said.text(&self.key.name));
         let fresh = || {
             let recorder = Recorder::new(tools.client.clone(), tools.reporter.clone());
             (note.clone(), recorder)

@@ -10,7 +10,7 @@ use super::{Inputs, detailed, evidence, quorum_state, room};
 use crate::certificates::Encryption;
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
-use crate::observed::{InstanceView, LifeState, Observed, Pending, Seen};
+use crate::observed::{InstanceView, LifeState, NodeState, Observed, Pending, Role, Seen};
 use crate::plan::{Facts, Note, Reason, quorum};
 
 /// A pod that waits for its volume or its node this long has no trouble yet: every one does.
@@ -240,7 +240,7 @@ fn is_young(life: &InstanceView, now: UnixMs) -> bool {
 }
 
 /// What members negotiate, and not what was asked for (H47).
-fn tls_ready(inputs: &Inputs) -> Finding {
+pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     let type_ = "TLSReady";
     let desired = inputs.desired;
     if !desired.tls_peer && !desired.tls_client {
@@ -287,7 +287,8 @@ fn tls_ready(inputs: &Inputs) -> Finding {
 }
 
 /// The first refusal that concerns volumes.
-const REFUSED: [Reason; 5] = [
+const REFUSED: [Reason; 6] = [
+    Reason::StorageClassBlocked,
     Reason::StaleVolume,
     Reason::AdoptionRequired,
     Reason::ResizeFailed,
@@ -307,7 +308,7 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     // Said first and until the last moment: what is on them goes with their pods (H62).
     let going = volumes
         .iter()
-        .filter(|(slot, volume)| volume.deleting && facts.member_in(**slot).is_some());
+        .filter(|(slot, volume)| volume.deleting && homes(facts).any(|(home, _)| home == **slot));
     let going: Vec<String> = going.map(|(slot, _)| facts.pod(*slot)).collect();
     if !going.is_empty() {
         let message = format!(
@@ -329,11 +330,18 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(message) = room::shortage(facts, inputs) {
         return finding(type_, "False", "NoSpace", message);
     }
+    let in_use = || {
+        volumes
+            .iter()
+            .filter(|(slot, _)| homes(facts).any(|(home, _)| home == **slot))
+    };
+    if let Some(class) = in_use().find_map(|(_, volume)| volume.other_class.as_ref()) {
+        let message = format!("The members are moving to StorageClass {}.", class.wanted);
+        return finding(type_, "False", "ChangingStorageClass", message);
+    }
     let size = &inputs.resource.spec.storage.size;
     let wanted = inputs.desired.storage_bytes;
-    let grows = volumes
-        .values()
-        .any(|volume| volume.capacity_bytes.is_some_and(|has| has < wanted));
+    let grows = in_use().any(|(_, volume)| volume.capacity_bytes.is_some_and(|has| has < wanted));
     match grows {
         true => finding(
             type_,
@@ -345,13 +353,17 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     }
 }
 
+/// Returns the members and their slots. Without a quorum, these are the members last published.
+fn homes<'a>(facts: &'a Facts) -> impl Iterator<Item = (Slot, MemberId)> + 'a {
+    let members = facts.membership.iter().flat_map(|it| &it.members);
+    let current = members.filter_map(|(id, member)| Some((member.slot?, *id)));
+    let last = facts.observed.record.last_voters();
+    current.chain(last.filter(|_| facts.membership.is_none()))
+}
+
 /// A member whose volume is not there, or not its own, or not provided yet.
 fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, String)> {
-    let members = facts
-        .membership
-        .iter()
-        .flat_map(|membership| &membership.members);
-    let homes = members.filter_map(|(id, member)| Some((member.slot?, Some(*id))));
+    let homes = homes(facts).map(|(slot, id)| (slot, Some(id)));
     let newcomer = inputs.record.operation.as_ref();
     let newcomer = newcomer.and_then(|operation| operation.newcomer());
     let newcomer = newcomer.map(|newcomer| (newcomer.slot, None));
@@ -369,9 +381,14 @@ fn volume_awaited(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, Strin
             );
             return Some(("VolumePending", message));
         }
-        let stamp = volume.stamp.as_ref();
-        let is_theirs = id.is_none() || stamp.map(|stamp| stamp.member) == id;
-        (!is_theirs).then(|| {
+        let id = id?;
+        if facts.node(slot) == Some(&NodeState::Unjoined)
+            && facts.member(id).is_none_or(|it| it.role == Role::Voter)
+        {
+            return Some(("VolumeMissing", format!("The volume of {pod} is empty.")));
+        }
+        // A missing stamp is restored as soon as the member responds.
+        (volume.stamp.as_ref()?.member != id).then(|| {
             (
                 "StaleVolume",
                 format!("{pod} has the volume of another member."),

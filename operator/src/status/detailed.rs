@@ -171,6 +171,7 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
         ("False", _) => "Idle",
         (_, "ScalingUp" | "ScalingDown") => "Scaling",
         (_, "Resizing") => "Expanding",
+        (_, "ChangingStorageClass" | "Reconciling") => "Updating",
         (_, "Bootstrapping" | "Recovering" | "Hibernating" | "Updating" | "SettingsPending") => {
             reason
         }

@@ -7,9 +7,11 @@
 //! otherwise. Must not know: what anybody decides; nothing is ever done because of this.
 
 use super::Inputs;
+use super::conditions::noted;
 use crate::crd::ANNOTATION_RECOVER_QUORUM;
 use crate::ids::{MemberId, Slot};
-use crate::plan::{Facts, has_lost_its_data, quorum, what_is_known};
+use crate::observed::LifeState;
+use crate::plan::{Facts, Reason, has_lost_its_data, quorum, what_is_known};
 use crate::record::OperationKind;
 
 /// Most characters that are said of one voter.
@@ -40,26 +42,58 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
         .into_iter()
         .map(|(_, words)| words.chars().take(WORDS_MAX).collect())
         .collect();
-    let all_lost = voters
-        .iter()
-        .all(|(slot, _)| has_lost_its_data(facts, *slot));
-    let remedy = match all_lost {
-        true => {
-            "None of them has any data left: bring their volumes back, or delete the cluster and \
-                 recreate it from a backup."
-                .to_owned()
-        }
-        false => format!(
-            "Nothing is changed automatically: bring the volumes or nodes of the others back. If they are \
-             gone for good, let one voter survive, and lose what it does not hold: {}",
-            request(inputs)
-        ),
-    };
+    let remedy = remedy(facts, inputs, &voters);
     Some(format!(
         "{left} of {} voters can take part and {needed} are needed. {}. {remedy}",
         voters.len(),
         words.join("; "),
     ))
+}
+
+/// Returns whether the quorum is lost for a reason that only the user can remove.
+pub(super) fn needs_user(facts: &Facts, inputs: &Inputs) -> bool {
+    let voters = || inputs.record.last_voters().map(|(slot, _)| slot);
+    let able =
+        voters().filter(|slot| !has_lost_its_data(facts, *slot) && !is_out_of_memory(facts, *slot));
+    // A recovery or a wait for `minOutage` is what the user has already done about it.
+    let recovers =
+        inputs.record.recovery.is_some() || noted(inputs, &[Reason::Recovering]).is_some();
+    !recovers && able.count() < quorum(voters().count()) && lost_quorum(facts, inputs).is_some()
+}
+
+fn is_out_of_memory(facts: &Facts, slot: Slot) -> bool {
+    let state = facts.life(slot).map(|life| &life.state);
+    matches!(
+        state,
+        Some(LifeState::CrashLooping {
+            out_of_memory: true,
+            ..
+        })
+    )
+}
+
+/// Offers a quorum recovery only if it can help: it loses data, and needs a survivor.
+fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String {
+    let count =
+        |is: fn(&Facts, Slot) -> bool| voters.iter().filter(|(slot, _)| is(facts, *slot)).count();
+    let (lost, out_of_memory) = (count(has_lost_its_data), count(is_out_of_memory));
+    if lost == voters.len() {
+        return "None of them has any data left: bring their volumes back, or delete the cluster and \
+                recreate it from a backup."
+            .to_owned();
+    }
+    if out_of_memory > 0 {
+        return "Raise spec.resources.limits.memory. The members then restart with their data."
+            .to_owned();
+    }
+    if voters.len() == 1 {
+        return "The cluster serves again as soon as its pod runs.".to_owned();
+    }
+    format!(
+        "Nothing is changed automatically: bring the missing members back. If they are gone for \
+         good, let one voter survive, and lose what it does not hold: {}",
+        request(inputs)
+    )
 }
 
 /// The request for a recovery, ready to be copied.

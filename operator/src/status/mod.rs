@@ -8,6 +8,7 @@ mod conditions;
 mod detailed;
 mod evidence;
 mod members;
+mod pending;
 mod ready;
 mod room;
 mod steps;
@@ -23,7 +24,7 @@ use crate::crd::{
 use crate::desired::Desired;
 use crate::ids::UnixMs;
 use crate::observed::{Observed, Seen};
-use crate::plan::{Facts, Failed, Plan, Reason, quorum};
+use crate::plan::{Facts, Failed, Plan, Reason, is_move, quorum};
 use crate::quantity::show_bytes;
 use crate::record::{OperationKind, Record};
 
@@ -156,21 +157,13 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     }
 }
 
-/// `True`, `False` or `Unknown`, by the leader's word on its voters: a member that is slow to
-/// answer us is no lost quorum while the leader hears it. Decisions ask for more
-/// (`Facts::healthy`).
+/// Returns `True`, `False` or `Unknown`. The membership comes from a linearizable read, which proves
+/// a quorum even if a new leader has not heard from every follower yet (H68).
 fn quorum_state(facts: &Facts, inputs: &Inputs) -> &'static str {
-    let heard = |id: &&crate::ids::MemberId| {
-        let member = facts.member(**id);
-        member.is_some_and(|member| member.caught_up && member.in_contact)
-    };
     match facts.membership {
+        Some(_) => "True",
         None if evidence::lost_quorum(facts, inputs).is_some() => "False",
         None => "Unknown",
-        Some(_) if facts.voters.iter().filter(heard).count() >= quorum(facts.voters.len()) => {
-            "True"
-        }
-        Some(_) => "False",
     }
 }
 
@@ -251,6 +244,7 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
         _ if !exists => "Bootstrapping",
         _ => match operation.map(|operation| &operation.kind) {
             Some(OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_)) => "Scaling",
+            Some(OperationKind::Replace(replace)) if is_move(replace) => "Updating",
             Some(OperationKind::Replace(_)) => "Repairing",
             Some(OperationKind::Hibernate(_)) if inputs.desired.hibernate => "Hibernating",
             Some(OperationKind::Hibernate(_)) => "Waking",

@@ -8,10 +8,10 @@
 use super::conditions::{
     Finding, finding, life_in_trouble, lost_quorum_message, noted, quorum_message, with_trouble,
 };
-use super::{Inputs, quorum_state, room, steps};
+use super::{Inputs, evidence, pending, quorum_state, room, steps};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
-use crate::plan::{Facts, Note, Reason};
+use crate::plan::{Facts, Note, Reason, is_move};
 use crate::record::OperationKind;
 
 /// A reason and a sentence.
@@ -22,7 +22,20 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = "Ready";
     // As asked for: whoever waits for the object is not to wait until somebody wakes it.
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
-        return finding(type_, "True", "Hibernated", note.message.clone());
+        return match (inputs.invalid, &inputs.plan.step) {
+            (Some(invalid), _) => finding(type_, "False", "InvalidSpec", invalid),
+            (None, Some(step)) => finding(
+                type_,
+                "False",
+                "Reconciling",
+                steps::words(facts, step) + ".",
+            ),
+            (None, None) => finding(type_, "True", "Hibernated", note.message.clone()),
+        };
+    }
+    let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
+    if matches!(operation, Some(OperationKind::Hibernate(_))) && inputs.desired.hibernate {
+        return finding(type_, "False", "Hibernating", "The pods are being stopped.");
     }
     let exists = inputs.record.is_bootstrapped();
     if exists && refusal(facts, inputs).is_none() && quorum_state(facts, inputs) == "Unknown" {
@@ -50,25 +63,49 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         return Some(said);
     }
     if !exists {
-        let words = with_trouble("The first member is on its way.", inputs);
-        return Some(("Bootstrapping", words));
+        let adopts = inputs.record.bootstrap.is_none() && facts.may_start_pods();
+        let words = match noted(inputs, &[Reason::Bootstrapping]).filter(|_| adopts) {
+            Some(note) => &note.message,
+            None if adopts => "Adopting the existing members.",
+            None => "The first member is starting.",
+        };
+        return Some(("Bootstrapping", with_trouble(words, inputs)));
     }
     if let Some(note) = noted(inputs, &[Reason::WouldLoseQuorum]) {
         return Some((note.reason.name(), note.message.clone()));
     }
-    missing(facts, inputs).or_else(|| unfinished(inputs))
+    missing(facts, inputs)
+        .or_else(|| unfinished(inputs))
+        .or_else(|| pending::work(facts, inputs))
 }
 
 /// Members that are wanted and not there, or there and not ready.
 fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas);
     let counted = format!("{voters} voting members, {wanted} wanted.");
+    if let Some(operation) = &inputs.record.operation
+        && let OperationKind::Replace(replace) = &operation.kind
+    {
+        let pod = facts.pod(replace.newcomer.slot);
+        let message = format!("{pod} is being replaced, because {}.", replace.evidence);
+        return Some((doing(&operation.kind), message));
+    }
     match u32::try_from(voters).unwrap_or(u32::MAX).cmp(&wanted) {
         std::cmp::Ordering::Less => return Some(("ScalingUp", counted)),
         std::cmp::Ordering::Greater => return Some(("ScalingDown", counted)),
         std::cmp::Ordering::Equal => {}
     }
-    Some(("MemberNotReady", unready_voter(facts, inputs)?))
+    let unready = unready_voter(facts, inputs)?;
+    // A member that an update has just restarted is expected to be unready.
+    let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
+    let restarts = matches!(
+        operation,
+        Some(OperationKind::Update(_) | OperationKind::Hibernate(_))
+    );
+    match noted(inputs, &[Reason::Updating, Reason::Hibernating]).filter(|_| restarts) {
+        Some(note) => Some((note.reason.name(), note.message.clone())),
+        None => Some(("MemberNotReady", unready)),
+    }
 }
 
 /// Describes the voters that are unhealthy, or the first one that is not ready.
@@ -82,7 +119,12 @@ pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
         return Some(quorum_message(facts));
     }
     let unready = facts.voters.iter().find(|id| !is_ready(id))?;
-    Some(format!("Member {unready} is not ready."))
+    let life = facts.member(*unready).and_then(|it| facts.life(it.slot?));
+    Some(match life.map(|life| (&life.label, &life.trouble)) {
+        Some((pod, Some(trouble))) => format!("{pod} is not ready: {trouble}"),
+        Some((pod, None)) => format!("{pod} is not ready."),
+        None => format!("Member {unready} is not ready."),
+    })
 }
 
 /// What is still being done although every member is ready.
@@ -126,6 +168,7 @@ fn doing(kind: &OperationKind) -> &'static str {
     match kind {
         OperationKind::ScaleUp(_) => "ScalingUp",
         OperationKind::ScaleDown(_) => "ScalingDown",
+        OperationKind::Replace(replace) if is_move(replace) => Reason::ChangingStorageClass.name(),
         OperationKind::Replace(_) => "Repairing",
         OperationKind::Hibernate(_) => "Hibernating",
         OperationKind::Update(_) => "Updating",
@@ -191,7 +234,8 @@ pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
 }
 
 fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
-    if failing(inputs).is_some() {
+    let is_stuck = inputs.plan.step.is_none() && evidence::needs_user(facts, inputs);
+    if failing(inputs).is_some() || is_stuck {
         return None;
     }
     let comes = |note: &&Note| {
@@ -207,7 +251,11 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         }
         (_, Some(step), _) => steps::words(facts, step) + ".",
         (_, None, Some(note)) => with_trouble(&note.message, inputs),
-        (_, None, None) => return None,
+        (_, None, None) if inputs.desired.paused || refusal(facts, inputs).is_some() => {
+            return None;
+        }
+        (_, None, None) if inputs.desired.hibernate => return None,
+        (_, None, None) => pending::work(facts, inputs)?.1,
     };
     let record = inputs.record;
     let reason = match record.operation.as_ref().map(|operation| &operation.kind) {
@@ -230,7 +278,19 @@ pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
     {
         return finding(type_, "True", reason, message);
     }
-    finding(type_, "False", "NotStalled", "Nothing is in the way.")
+    if under_way(facts, inputs).is_none() && evidence::needs_user(facts, inputs) {
+        return finding(
+            type_,
+            "True",
+            "QuorumLost",
+            lost_quorum_message(facts, inputs),
+        );
+    }
+    let message = match quorum_state(facts, inputs) {
+        "False" => "The quorum may return automatically. See the condition QuorumHealthy.",
+        _ => "Nothing is in the way.",
+    };
+    finding(type_, "False", "NotStalled", message)
 }
 
 /// What so many voters are good for, all of them ready.

@@ -43,7 +43,8 @@ fn more_quota(inputs: &Inputs, quota_bytes: u64) -> String {
     let spec = &inputs.resource.spec;
     let fits = history_bytes(inputs.desired.storage_bytes);
     if quota_bytes < fits {
-        return format!("Raise spec.quotaBackendBytes, to {fits} at most");
+        let shown = show_bytes(fits);
+        return format!("Raise spec.quotaBackendBytes, to at most {fits} ({shown})");
     }
     match spec.quota_backend_bytes.unwrap_or(0) {
         0 => "Raise spec.storage.size, which the quota follows".to_owned(),

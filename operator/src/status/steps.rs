@@ -26,6 +26,15 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
             Use::Peer => "Issuing certificates for peers".to_owned(),
             Use::Client => "Issuing certificates for clients".to_owned(),
         },
+        Step::EnsureVolume {
+            stamp,
+            adopt: Some(_),
+        } => {
+            format!(
+                "Updating the labels and annotations of the volume of {}",
+                pod(stamp.slot)
+            )
+        }
         Step::EnsureVolume { stamp, .. } => format!("Preparing the volume of {}", pod(stamp.slot)),
         Step::DeleteVolume { slot, .. } => format!("Deleting the volume of {}", pod(*slot)),
         Step::ReleaseVolume { slot, .. } => format!("Keeping the volume of {}", pod(*slot)),

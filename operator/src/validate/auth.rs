@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Findings;
-use crate::crd::{KvClusterSpec, TlsMode};
+use crate::crd::{KvClusterSpec, OWN_SECRETS, TlsMode};
 
 const ROOT: &str = "root";
 
@@ -48,14 +48,7 @@ pub(super) fn check_client_secrets(cluster: &str, spec: &KvClusterSpec, found: &
                        issues them makes the Secrets";
         found.refuse("spec.clientSecrets", problem);
     }
-    let own = [
-        "peer-ca",
-        "peer-tls",
-        "client-ca",
-        "client-tls",
-        "client-credentials",
-    ];
-    let mut taken = BTreeSet::from(own.map(|it| format!("{cluster}-{it}")));
+    let mut taken = BTreeSet::from(OWN_SECRETS.map(|it| format!("{cluster}-{it}")));
     for (index, secret) in spec.client_secrets.iter().enumerate() {
         for name in secret.secret_names() {
             if !taken.insert(name.clone()) {

@@ -4,14 +4,12 @@
 //! setting means, how it reaches a member.
 
 use super::{Findings, SettingsCheck};
-use crate::crd::{CONFIG_WITH_FIELD, KvClusterSpec, RESERVED_CONFIG};
+use crate::crd::{CONFIG_WITH_FIELD, GIVEN_FLAGS, KvClusterSpec, RESERVED_CONFIG};
 use crate::settings::{Settings, auto_compaction, quota};
 use std::collections::BTreeMap;
 
 /// What is said of a flag that the operator renders.
 const SET_BY_US: &str = "is set by the operator; leave it out";
-/// Flags without a place in `spec.config` that every member is given on its command line.
-const GIVEN: [&str; 2] = ["log-format", "managed"];
 
 /// The variables of the pods: a member does not start with one that stands for a flag it is given,
 /// and what has a field of its own is pushed over any variable.
@@ -21,7 +19,9 @@ pub(super) fn check_env(spec: &KvClusterSpec, found: &mut Findings) {
             continue;
         };
         let flag = flag.to_ascii_lowercase().replace('_', "-");
-        let given = GIVEN.contains(&flag.as_str()).then(|| SET_BY_US.to_owned());
+        let given = GIVEN_FLAGS
+            .contains(&flag.as_str())
+            .then(|| SET_BY_US.to_owned());
         if let Some(why) = not_in_config(&flag).or(given) {
             let path = format!("spec.env[{index}].name");
             found.refuse(path, format!("`{}` {why}", variable.name));

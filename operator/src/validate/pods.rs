@@ -2,8 +2,13 @@
 //!
 //! Must not know: which rules the API server checks by itself.
 
+use std::collections::BTreeSet;
+
 use super::Findings;
-use crate::crd::KvClusterSpec;
+use crate::crd::{
+    ImageSpec, KvClusterSpec, MEMBER_CONTAINER, OWN_FOLDERS, RESERVED_LABELS, RESERVED_PREFIX,
+    RESERVED_VOLUMES,
+};
 use crate::quantity::amount;
 
 /// The prefix of a label's or an annotation's name, which is a DNS name.
@@ -30,13 +35,37 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
     const WORD: &str = "use at most 63 letters, digits, `-`, `_` and `.`, and begin and end with a \
                         letter or digit";
     let (pod, nodes) = (&spec.pod_metadata, &spec.scheduling.node_selector);
-    for (path, map, are_labels) in [
-        ("spec.podMetadata.labels", &pod.labels, true),
-        ("spec.podMetadata.annotations", &pod.annotations, false),
-        ("spec.scheduling.nodeSelector", nodes, true),
-        ("spec.service.annotations", &spec.service.annotations, false),
+    let (service, storage) = (&spec.service, &spec.storage);
+    for (path, map, are_labels, has_reserved) in [
+        ("spec.podMetadata.labels", &pod.labels, true, true),
+        (
+            "spec.podMetadata.annotations",
+            &pod.annotations,
+            false,
+            true,
+        ),
+        ("spec.scheduling.nodeSelector", nodes, true, false),
+        ("spec.service.labels", &service.labels, true, true),
+        (
+            "spec.service.annotations",
+            &service.annotations,
+            false,
+            false,
+        ),
+        ("spec.storage.labels", &storage.labels, true, true),
+        (
+            "spec.storage.annotations",
+            &storage.annotations,
+            false,
+            true,
+        ),
     ] {
         for (key, value) in map {
+            let is_own_label = are_labels && RESERVED_LABELS.contains(&key.as_str());
+            if has_reserved && (is_own_label || key.starts_with(RESERVED_PREFIX)) {
+                let problem = "is reserved for the operator; use another key";
+                found.refuse(format!("{path}.{key}"), problem);
+            }
             let (prefix, name) = key.split_once('/').unwrap_or(("example.com", key));
             if name.is_empty() || !is_word(name) || !is_prefix(prefix) {
                 let problem =
@@ -51,13 +80,30 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// A request above its limit.
+/// Rejects a request above its limit, and a memory limit in millibytes.
 pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
     let (requests, limits) = (&spec.resources.requests, &spec.resources.limits);
+    let is_tiny = |text: &str| amount(text).is_some_and(|it| it > 0 && Some(it) < amount("1Mi"));
+    for (field, map) in [("limits", limits), ("requests", requests)] {
+        let memory = map.as_ref().and_then(|map| map.get("memory"));
+        let Some(memory) = memory.filter(|memory| is_tiny(&memory.0)) else {
+            continue;
+        };
+        let path = format!("spec.resources.{field}.memory");
+        let problem = format!(
+            "{} is below 1Mi; write mebibytes as in `512Mi`, because `512m` is half a byte",
+            memory.0
+        );
+        match field {
+            "limits" => found.refuse(path, problem),
+            _ => found.warn(format!("{path}: {problem}")),
+        }
+    }
     for (name, request) in requests.iter().flatten() {
         let limit = limits.as_ref().and_then(|limits| limits.get(name));
         if let Some(limit) = limit
-            && amount(&request.0) > amount(&limit.0)
+            && let (Some(requested), Some(allowed)) = (amount(&request.0), amount(&limit.0))
+            && requested > allowed
         {
             found.refuse(
                 format!("spec.resources.requests.{name}"),
@@ -66,6 +112,61 @@ pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
                     request.0, limit.0
                 ),
             );
+        }
+    }
+}
+
+pub(super) fn check_image(image: &ImageSpec, found: &mut Findings) {
+    let name = image.repository.rsplit('/').next().unwrap_or_default();
+    // A tag in front of a digest is a valid reference.
+    if image.repository.contains('@') || (name.contains(':') && image.digest.is_none()) {
+        let problem = "must not contain a tag or a digest; use spec.image.tag or spec.image.digest";
+        found.refuse("spec.image.repository", problem);
+    }
+}
+
+pub(super) fn check_volumes(spec: &KvClusterSpec, found: &mut Findings) {
+    let mut names = BTreeSet::from(RESERVED_VOLUMES);
+    for (index, extra) in spec.extra_volumes.iter().enumerate() {
+        let (path, name) = (format!("spec.extraVolumes[{index}]"), &extra.volume.name);
+        if !names.insert(name) {
+            let problem = format!("the pod already has a volume `{name}`; choose another name");
+            found.refuse(format!("{path}.volume.name"), problem);
+        }
+        if let Some(mount) = extra.mount_path.as_ref().filter(|it| !is_free(it)) {
+            found.refuse(
+                format!("{path}.mountPath"),
+                format!("`{mount}` {OWN_FOLDERS}"),
+            );
+        }
+    }
+}
+
+/// Whether a volume mounted there hides nothing of the members' own.
+fn is_free(path: &str) -> bool {
+    let mut parts = path.split('/');
+    let is_plain = parts.next() == Some("") && parts.all(|part| !matches!(part, "" | "." | ".."));
+    let mut own = ["/var/lib/quorate", "/etc/quorate"].into_iter();
+    let hides = own.any(|own| {
+        let rest = path.strip_prefix(own);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    });
+    is_plain && !hides
+}
+
+pub(super) fn check_containers(spec: &KvClusterSpec, found: &mut Findings) {
+    let mut names = BTreeSet::from([MEMBER_CONTAINER]);
+    for (field, containers) in [
+        ("initContainers", &spec.init_containers),
+        ("sidecars", &spec.sidecars),
+    ] {
+        for (index, container) in containers.iter().enumerate() {
+            let name = &container.name;
+            if !names.insert(name) {
+                let problem =
+                    format!("the pod already has a container `{name}`; choose another name");
+                found.refuse(format!("spec.{field}[{index}].name"), problem);
+            }
         }
     }
 }

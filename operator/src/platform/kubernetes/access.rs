@@ -51,7 +51,7 @@ pub(super) fn failed(doing: &str, error: &kube::Error) -> Error {
             let text = format!("{doing}: {}", status.message);
             if status.is_conflict() || status.is_already_exists() || status.is_not_found() {
                 Error::Conflict(text)
-            } else if status.is_forbidden() && !status.message.contains("quota") {
+            } else if status.is_forbidden() && !is_admission(&status.message) {
                 Error::Forbidden(text)
             } else if (400..500).contains(&status.code) && status.code != 408 && status.code != 429
             {
@@ -63,6 +63,12 @@ pub(super) fn failed(doing: &str, error: &kube::Error) -> Error {
         kube::Error::SerdeError(error) => Error::Unreadable(format!("{doing}: {error}")),
         other => Error::Unanswered(format!("{doing}: {}", causes(other))),
     }
+}
+
+/// Returns whether a 403 comes from admission control, where more RBAC permissions do not help.
+fn is_admission(message: &str) -> bool {
+    let causes = ["quota", "being terminated", "denied", "PodSecurity"];
+    causes.iter().any(|cause| message.contains(cause))
 }
 
 /// An error with what lies behind it: the outermost text alone often says little.
@@ -108,6 +114,30 @@ mod tests {
             }
         });
         Config::new(url.parse().unwrap())
+    }
+
+    #[test]
+    fn only_a_missing_permission_is_blamed_on_the_role() {
+        for (message, is_role) in [
+            ("User \"x\" cannot create resource \"secrets\"", true),
+            (
+                "unable to create new content in namespace a because it is being terminated",
+                false,
+            ),
+            (
+                "ValidatingAdmissionPolicy 'p' with binding 'b' denied request",
+                false,
+            ),
+        ] {
+            let status =
+                serde_json::json!({"code": 403, "reason": "Forbidden", "message": message});
+            let error = kube::Error::Api(serde_json::from_value(status).unwrap());
+            assert_eq!(
+                matches!(failed("x", &error), Error::Forbidden(_)),
+                is_role,
+                "{message}"
+            );
+        }
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::Error;
 use super::access::{call, failed};
+use super::claim_metadata;
 use super::claims::{self, RETAINED_FROM};
 use super::names::{FIELD_MANAGER, LABEL_ROLE, Names, PodAddresses, role_name};
 use super::objects::{INPUTS, ISSUER_GROUP, Object, RENDERED};
@@ -97,7 +98,10 @@ impl Kubernetes {
             Step::EnsureObject { name } => self.ensure_object(live, name).await,
             Step::Certify { of, step } => self.certify(observation, *of, step).await,
             Step::EnsureVolume { stamp, adopt } => match adopt {
-                Some(uid) => self.adopt_volume(live, stamp, uid).await,
+                Some(uid) => {
+                    self.adopt_volume(live, &cluster.spec.storage, stamp, uid)
+                        .await
+                }
                 None => self.ensure_volume(live, &cluster.spec.storage, stamp).await,
             },
             Step::DeleteVolume { slot, uid } => {
@@ -361,13 +365,18 @@ impl Kubernetes {
     async fn adopt_volume(
         &self,
         live: &LiveObjects,
+        storage: &StorageSpec,
         stamp: &Stamp,
         uid: &VolumeUid,
     ) -> Result<(), Error> {
-        let mut annotations = json!(claims::annotations(stamp));
+        let claim = live.claims.get(&stamp.slot);
+        let change = claim.and_then(|it| claim_metadata::patch(&live.names, storage, &it.metadata));
+        let mut change = change.unwrap_or_default();
+        let annotations = &mut change["metadata"]["annotations"];
+        for (key, value) in claims::annotations(stamp) {
+            annotations[key] = json!(value);
+        }
         annotations[RETAINED_FROM] = Value::Null;
-        let labels = live.names.labels();
-        let change = json!({"metadata": {"annotations": annotations, "labels": labels}});
         self.change_claim(live, stamp.slot, uid, change).await
     }
 

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::claim_metadata;
 use super::names::Names;
 use crate::crd::{AccessMode, StorageSpec};
 use crate::ids::{ObjectUid, Slot, UnixMs, VolumeUid};
@@ -45,12 +46,14 @@ pub fn spec(storage: &StorageSpec) -> PersistentVolumeClaimSpec {
 
 /// The claim of a slot, stamped. It has no owner: it outlives its cluster if that is asked for.
 pub(super) fn claim(names: &Names, storage: &StorageSpec, stamp: &Stamp) -> PersistentVolumeClaim {
+    let mut all = claim_metadata::annotations(storage);
+    all.extend(annotations(stamp));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(names.claim(stamp.slot)),
             namespace: Some(names.namespace.clone()),
-            labels: Some(names.labels()),
-            annotations: Some(annotations(stamp)),
+            labels: Some(claim_metadata::labels(names, storage)),
+            annotations: Some(all),
             ..ObjectMeta::default()
         },
         spec: Some(spec(storage)),
@@ -153,6 +156,7 @@ pub(super) fn view(claim: &PersistentVolumeClaim) -> VolumeView {
         requested_bytes: requested(claim).filter(|_| bound),
         growth: growth(claim),
         node_gone: false,
+        other_class: None,
         name: meta.name.clone(),
     }
 }

@@ -44,6 +44,15 @@ impl Said {
         }
     }
 
+    /// Returns the text of the event. It starts with the pod, because `kubectl describe` does not
+    /// show the related object.
+    pub fn text(&self, cluster: &str) -> String {
+        match self.slot {
+            Some(slot) => format!("{cluster}-{slot}: {}", self.note),
+            None => self.note.clone(),
+        }
+    }
+
     /// About the pod of a member, as last published.
     fn of(self, member: MemberId, before: &KvClusterStatus) -> Said {
         let mut rows = before.members.iter();
@@ -91,10 +100,10 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             "StatefulSetRecreated",
             "The StatefulSet was recreated; the pods kept running.",
         ),
-        Step::Certify { of, step } => of_certificates(*of, step)?,
+        Step::Certify { of, step } => of_certificates(*of, step, before)?,
         Step::DropFinalizer => Said::normal(
             "ClusterDeleted",
-            "The operator manages nothing of the cluster any more.",
+            "The operator no longer manages the cluster.",
         ),
         // Parts of what is said already, or of what a condition says.
         Step::AddFinalizer
@@ -129,7 +138,7 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
                 None => ("Adopted", "The cluster was taken over with its data"),
             };
             let note = format!("{note}; its UUID is {cluster_uuid}.");
-            Some(Said::normal(reason, note).about(Slot(0)))
+            Some(Said::normal(reason, note))
         }
         Latch::Recovered { epoch, .. } => {
             let recovery = before.recovery.as_ref()?;
@@ -166,8 +175,9 @@ fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Said> {
 fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Said> {
     let kind = &before.operation.as_ref()?.operation.kind;
     let (reason, note) = match (kind, outcome) {
-        (OperationKind::Replace(_), Outcome::Done) => {
-            ("MemberReplaced", "The lost member was replaced.")
+        (OperationKind::Replace(replace), Outcome::Done) => {
+            let note = format!("The member was replaced, because {}.", replace.evidence);
+            return Some(Said::normal("MemberReplaced", note).about(replace.newcomer.slot));
         }
         (OperationKind::Replace(_), Outcome::Aborted) => {
             ("RepairCancelled", "The replacement was given up.")
@@ -191,10 +201,10 @@ fn of_stop(slot: Slot, is_asked: bool, before: &KvClusterStatus) -> Said {
     let kind = operation.map(|status| &status.operation.kind);
     let updates = matches!(kind, Some(OperationKind::Update(_)));
     if updates && !is_asked && before.replicas.is_some_and(|size| size <= 2) {
-        let note = "The pod is restarted; nobody serves meanwhile.";
+        let note = "Restarting the pod. The cluster is unavailable until it is ready again.";
         return Said::warning("UpdateWithoutRedundancy", note).about(slot);
     }
-    Said::normal("PodRestarting", "The pod is restarted.").about(slot)
+    Said::normal("PodRestarting", "Restarting the pod.").about(slot)
 }
 
 fn is_bootstrapped(before: &KvClusterStatus) -> bool {
@@ -203,10 +213,14 @@ fn is_bootstrapped(before: &KvClusterStatus) -> bool {
 }
 
 /// What is said of certificates: nothing of the first steps of a cluster.
-fn of_certificates(of: Use, step: &certificates::Step) -> Option<Said> {
+fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus) -> Option<Said> {
     let label = of.label();
     let phase = |note: String| Some(Said::normal("CARotationPhase", note));
     match step {
+        certificates::Step::IssueLeaf(_) if !is_bootstrapped(before) => {
+            let note = format!("The first {label} certificate was issued.");
+            Some(Said::normal("CertificateIssued", note))
+        }
         certificates::Step::IssueLeaf(_) => {
             let note = format!("A new {label} certificate was issued.");
             Some(Said::normal("CertificateRotated", note))
@@ -235,6 +249,7 @@ const CONDITIONS: &[(&str, &str, &str, bool, &str)] = &[
     ("StorageReady", "False", "ResizeFailed", true, "ResizeFailed"),
     ("StorageReady", "False", "NotExpandable", true, "ResizeFailed"),
     ("StorageReady", "False", "ShrinkRefused", true, "ResizeFailed"),
+    ("StorageReady", "False", "StorageClassBlocked", true, "StorageClassBlocked"),
     ("TLSReady", "False", "NotInForce", true, "TLSNotInForce"),
     ("TLSReady", "False", "PeerCANotShared", true, "TLSNotInForce"),
     ("TLSReady", "False", "Expiring", true, "CertificateExpiring"),

@@ -3,22 +3,18 @@
 //! The set starts pods again by itself, so that none of them is ever `Dead` here. Assumes pods and
 //! claims of the same pass.
 
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
-use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use serde_json::Value;
 
+use super::containers;
 use super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_CLIENT};
 use crate::ids::{SlotUid, UnixMs, VolumeUid};
 use crate::observed::{InstanceView, LifeState, Pending, Role};
 
 /// The label by which a StatefulSet says what template a pod began with.
 const REVISION: &str = "controller-revision-hash";
-/// A process that ran this long before it ended does not loop.
-const STAYED_UP_S: i64 = 600;
-/// The most characters of a process' last words that are shown.
-const LAST_WORDS_MAX: usize = 300;
 /// How much later than its own grace period a pod may go before that is worth saying.
 const STUCK_S: i64 = 30;
 
@@ -45,7 +41,8 @@ pub(super) fn view(
         epoch: label(LABEL_EPOCH).and_then(|epoch| epoch.parse().ok()),
         volume: volume(pod, claim),
         label: pod.metadata.name.clone().unwrap_or_default(),
-        endpoint: ip.map(|ip| format!("{ip}:{PORT_CLIENT}")),
+        endpoint: ip
+            .and_then(|ip| Some(SocketAddr::new(ip.parse().ok()?, PORT_CLIENT).to_string())),
         role_label: label(LABEL_ROLE).and_then(|role| match role.as_str() {
             "voter" => Some(Role::Voter),
             "learner" => Some(Role::Learner),
@@ -134,15 +131,7 @@ fn state(
     if !condition(pod, "PodScheduled").is_some_and(|(scheduled, _)| scheduled) {
         return unscheduled(pod, claim);
     }
-    let containers = status.and_then(|status| status.container_statuses.as_ref());
-    let node = containers
-        .into_iter()
-        .flatten()
-        .find(|container| container.name == "quorate");
-    match node {
-        Some(container) => of_container(container),
-        None => (LifeState::Starting, None),
-    }
+    containers::state(pod)
 }
 
 fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, Option<String>) {
@@ -208,23 +197,6 @@ fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
     )
 }
 
-/// What the kubelet says of an image, without the words that come and go while it tries again.
-fn image(container: &ContainerStatus, text: Option<String>) -> String {
-    let text = text.unwrap_or_default();
-    let quoted = format!("Back-off pulling image \"{}\": ", container.image);
-    let text = text.strip_prefix(&quoted).unwrap_or(&text);
-    let text = text.strip_prefix("ErrImagePull: ").unwrap_or(text);
-    let why = match text.is_empty() || text.starts_with("Back-off") {
-        true => String::new(),
-        false => format!(": {}", text.trim_end_matches('.')),
-    };
-    format!(
-        "its image {} cannot be fetched{why}. Correct spec.image or spec.version, or give the \
-         registry's credentials in spec.image.pullSecrets; the pod is then recreated.",
-        container.image
-    )
-}
-
 fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
     // The timestamp is when the grace period ends.
     let late = now >= UnixMs::from(deleted).plus(STUCK_S * 1_000);
@@ -238,87 +210,10 @@ fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
     })
 }
 
-fn of_container(container: &ContainerStatus) -> (LifeState, Option<String>) {
-    let ContainerState {
-        running,
-        waiting,
-        terminated,
-    } = container.state.clone().unwrap_or_default();
-    if running.is_some() {
-        return (LifeState::Running, None);
-    }
-    let last = terminated.or_else(|| container.last_state.clone()?.terminated);
-    let reason = waiting
-        .as_ref()
-        .and_then(|waiting| waiting.reason.clone())
-        .unwrap_or_default();
-    let text = waiting.and_then(|waiting| waiting.message);
-    match reason.as_str() {
-        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => {
-            let trouble = Some(image(container, text));
-            (LifeState::Pending(Pending::Image), trouble)
-        }
-        "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
-            let text = text.unwrap_or_default();
-            let trouble = Some(format!("{reason}: {text}"));
-            (LifeState::Pending(Pending::Other), trouble)
-        }
-        _ => {
-            let Some(last) = last else {
-                return (LifeState::Starting, None);
-            };
-            let ran_s = last
-                .started_at
-                .as_ref()
-                .zip(last.finished_at.as_ref())
-                .map_or(0, |(from, to)| {
-                    UnixMs::from(to).0.saturating_sub(UnixMs::from(from).0) / 1_000
-                });
-            let restarts = match ran_s >= STAYED_UP_S {
-                true => 0,
-                false => u32::try_from(container.restart_count).unwrap_or(0),
-            };
-            let out_of_memory = last.reason.as_deref() == Some("OOMKilled");
-            let mut exit = match out_of_memory {
-                true => "too little memory (OOMKilled)".to_owned(),
-                false => format!("exit code {}", last.exit_code),
-            };
-            if let Some(message) = last.message.filter(|message| !message.is_empty()) {
-                exit.push_str(": ");
-                exit.push_str(&last_log_line(&message));
-            }
-            let trouble = format!("its process ended with {exit}");
-            let state = LifeState::CrashLooping {
-                restarts,
-                exit,
-                out_of_memory,
-            };
-            (state, Some(trouble))
-        }
-    }
-}
-
-/// What a process said last: the text of a log line, bounded.
-fn last_log_line(message: &str) -> String {
-    let lines = message.lines().map(str::trim);
-    let last = lines
-        .rev()
-        .find(|line| !line.is_empty())
-        .unwrap_or_default();
-    let line = serde_json::from_str::<BTreeMap<String, Value>>(last).unwrap_or_default();
-    let field = |name: &str| line.get(name).and_then(Value::as_str);
-    let words = match (field("msg"), field("error")) {
-        (Some(what), Some(why)) => format!("{what}: {why}"),
-        (Some(what), None) => what.to_owned(),
-        (None, _) => last.to_owned(),
-    };
-    words.chars().take(LAST_WORDS_MAX).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     const NOW: UnixMs = UnixMs(1_800_000_000_000);
 
@@ -348,20 +243,6 @@ mod tests {
                 "restartCount": restarts, "state": state, "lastState": last,
             }],
         })
-    }
-
-    #[test]
-    fn last_log_line_is_quoted_without_its_prefix() {
-        let json = "{\"level\":\"info\",\"msg\":\"begin\"}\n\
-                    {\"level\":\"fatal\",\"msg\":\"cannot open\",\"error\":\"no room\"}\n\n";
-        assert_eq!(last_log_line(json), "cannot open: no room");
-        assert_eq!(last_log_line("{\"msg\":\"bye\"}"), "bye");
-        assert_eq!(
-            last_log_line("first\nquorate node: no such flag\n"),
-            "quorate node: no such flag"
-        );
-        assert_eq!(last_log_line(""), "");
-        assert_eq!(last_log_line(&"x".repeat(4096)).len(), LAST_WORDS_MAX);
     }
 
     fn of(status: &Value) -> InstanceView {
@@ -524,6 +405,59 @@ mod tests {
                 ..
             }
         ));
+    }
+
+    #[test]
+    fn out_of_memory_names_the_limit_and_no_log_line() {
+        let waiting = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        for last in [
+            json!({"exitCode": 137, "reason": "OOMKilled", "message": "certificate loaded"}),
+            json!({"exitCode": 128, "reason": "StartError", "message": "init was OOM-killed"}),
+        ] {
+            let seen = of(&container(&waiting, 3, &json!({"terminated": last})));
+            let trouble = seen.trouble.unwrap();
+            assert!(
+                trouble.contains("spec.resources.limits.memory"),
+                "{trouble}"
+            );
+            assert!(!trouble.contains("certificate"), "{trouble}");
+        }
+    }
+
+    #[test]
+    fn failing_init_container_or_sidecar_is_named_and_is_no_crash_of_the_member() {
+        let failing = json!({"name": "extra", "image": "i", "imageID": "", "ready": false,
+            "restartCount": 9, "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+            "lastState": {"terminated": {"exitCode": 3}}});
+        let initializing = json!({"waiting": {"reason": "PodInitializing"}});
+        let mut status = container(&initializing, 0, &json!({}));
+        status["initContainerStatuses"] = json!([failing]);
+        let seen = of(&status);
+        assert_eq!(seen.state, LifeState::Pending(Pending::Other));
+        assert!(
+            seen.trouble
+                .unwrap()
+                .contains("init container extra exited with code 3")
+        );
+        let mut status = container(&json!({"running": {}}), 0, &json!({}));
+        status["containerStatuses"]
+            .as_array_mut()
+            .unwrap()
+            .push(failing);
+        let seen = of(&status);
+        assert_eq!(seen.state, LifeState::Running);
+        assert!(
+            seen.trouble
+                .unwrap()
+                .contains("sidecar extra exited with code 3")
+        );
+    }
+
+    #[test]
+    fn ipv6_endpoint_has_brackets() {
+        let mut status = container(&json!({"running": {}}), 0, &json!({}));
+        status["podIP"] = json!("fd00::7");
+        assert_eq!(of(&status).endpoint.as_deref(), Some("[fd00::7]:2379"));
     }
 
     #[test]

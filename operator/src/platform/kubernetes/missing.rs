@@ -33,14 +33,17 @@ impl Kubernetes {
         });
         let (_, reason, message) = said.max()?;
         let (_, why) = message.split_once("failed error: ")?;
+        // The controller creates the pod as soon as the old PVC or pod has been deleted.
+        if why.contains("is being deleted") || why.contains("already exists") {
+            return None;
+        }
         let remedy = match why.contains("exceeded quota") {
             true => "Raise that quota, or ask for less in spec.resources. ",
             false => "",
         };
         (reason == "FailedCreate").then(|| {
             format!(
-                "{pod} cannot be created: {}. {remedy}Kubernetes tries again by itself, within a quarter \
-                 of an hour.",
+                "{pod} cannot be created: {}. {remedy}Kubernetes retries within 15 minutes.",
                 why.trim_end_matches('.')
             )
         })

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, join4};
-use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::ListParams;
 use kube::core::DynamicObject;
@@ -22,7 +21,7 @@ use super::objects::{self, INPUTS, Inputs, Object, Set};
 use super::platform::{Kubernetes, LiveObjects, Observation};
 use super::tls::{self, AdminCredentials, Secrets};
 use super::unused::Pods;
-use super::{Error, lives};
+use super::{Error, lives, slots};
 use crate::certificates::{Asked, Encryption, Problem};
 use crate::crd::{
     ANNOTATION_RESTARTED_AT, ANNOTATION_ROTATE_CERTIFICATES, FINALIZER, KvCluster, TlsMode, TlsSpec,
@@ -31,10 +30,10 @@ use crate::ids::{ObjectUid, Slot, UnixMs};
 use crate::observed::{
     InstanceView, LifeState, MembershipView, NodeView, ObjectView, Observed, Role, Seen, SlotsView,
 };
-use crate::platform::calls::{leader_slot, who_can_say};
+use crate::platform::calls::who_can_say;
 use crate::platform::io::entropy;
+use crate::platform::members::leader_slot;
 use crate::platform::members::{Answer, Members, Security};
-use crate::quantity;
 use crate::record::{Operation, Record};
 
 type Nodes = BTreeMap<Slot, Seen<NodeView>>;
@@ -59,9 +58,12 @@ impl Kubernetes {
         .await;
         let left = set.known().and_then(Option::as_ref);
         let left = left.is_some_and(|set| is_left(set, &names));
-        let mut slots = slots(&set, &pods, &claims, &names, now);
+        let mut slots = slots::view((&set, &pods, &claims), &names, &cluster.spec.storage, now);
         if let Seen::Known(slots) = &mut slots {
             self.ready_since.correct(&mut slots.lives, now);
+            if let Seen::Known(pods) = &pods {
+                self.crashes.correct(&mut slots.lives, pods, now);
+            }
             slots.left = left;
             slots.refused = self.refused_pod(&names, slots).await;
         }
@@ -91,8 +93,8 @@ impl Kubernetes {
         let objects_due = self
             .compare(&cluster, &mut live, (&record, voters, &tls.0), &pods)
             .await;
-        let size = &cluster.spec.storage.size;
-        let volumes = self.volumes(&live.names, size, &claims, &slots).await;
+        let storage = &cluster.spec.storage;
+        let volumes = self.volumes(&live.names, storage, &claims, &slots).await;
         let observed = Observed {
             object: object_view(&cluster, left),
             record,
@@ -299,7 +301,7 @@ impl Kubernetes {
 
     /// Renders the objects and names those that differ from the live ones.
     async fn compare(
-        &self,
+        &mut self,
         cluster: &KvCluster,
         live: &mut LiveObjects,
         (record, voters, tls): (&Record, u32, &TlsSpec),
@@ -338,6 +340,16 @@ impl Kubernetes {
                 Err(why) => return Seen::Unknown(format!("they cannot be rendered: {why}")),
             };
         rendered.extend(self.unused_settings(live, &rendered, pods).await);
+        // Only a new generation can leave a Certificate behind, so a quiet cluster costs no reads.
+        if self.certificates_checked != cluster.metadata.generation {
+            let unused = self.unused_certificates(&live.names, tls).await;
+            if unused.as_ref().is_some_and(Vec::is_empty) && *tls == cluster.spec.tls {
+                self.certificates_checked = cluster.metadata.generation;
+            }
+            let is_new = |it: &Object| rendered.iter().all(|wanted| wanted.id != it.id);
+            let unused: Vec<Object> = unused.into_iter().flatten().filter(is_new).collect();
+            rendered.extend(unused);
+        }
         let secrets = live.secrets.iter().flat_map(|all| all.left(&live.names));
         rendered.extend(secrets.map(|name| objects::taken_over::<Secret>(&live.names, name)));
         let wanted = &cluster.spec.client_secrets;
@@ -448,59 +460,6 @@ fn known_slots(object: &KvCluster, record: &Record) -> u32 {
     let operation = record.operation.as_ref().and_then(Operation::slot);
     let slots = members.chain(operation).map(Slot::count);
     slots.fold(wanted, u32::max)
-}
-
-fn slots(
-    set: &Seen<Option<Value>>,
-    pods: &Seen<BTreeMap<Slot, Pod>>,
-    claims: &Claims,
-    names: &Names,
-    now: UnixMs,
-) -> Seen<SlotsView> {
-    let (set, pods, claims) = match (set, pods, claims) {
-        (Seen::Known(set), Seen::Known(pods), Seen::Known(claims)) => (set, pods, claims),
-        (Seen::Unknown(why), _, _) | (_, Seen::Unknown(why), _) | (_, _, Seen::Unknown(why)) => {
-            return Seen::Unknown(why.clone());
-        }
-    };
-    let set: Option<StatefulSet> = match set.clone().map(serde_json::from_value).transpose() {
-        Ok(set) => set,
-        Err(error) => return Seen::Unknown(error.to_string()),
-    };
-    if let Some(set) = &set
-        && set.metadata.deletion_timestamp.is_some()
-    {
-        return Seen::Unknown("the StatefulSet is being deleted".to_owned());
-    }
-    let count = set.as_ref().map(|set| {
-        let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
-        // Left out, the API server makes it one.
-        u32::try_from(replicas.unwrap_or(1)).unwrap_or(0)
-    });
-    let revision = set.as_ref().and_then(|set| {
-        let status = set.status.as_ref()?;
-        let current = status.observed_generation == set.metadata.generation;
-        status.update_revision.clone().filter(|_| current)
-    });
-    let volume_bytes = set.as_ref().and_then(|set| {
-        let claims = set.spec.as_ref()?.volume_claim_templates.as_ref()?;
-        let resources = claims.first()?.spec.as_ref()?.resources.as_ref()?;
-        quantity::bytes(&resources.requests.as_ref()?.get("storage")?.0)
-    });
-    let life = |(slot, pod): (&Slot, &Pod)| {
-        let view = lives::view(pod, claims.get(slot), revision.as_deref(), now);
-        let labelled = names.are_on(&pod.metadata);
-        (*slot, InstanceView { labelled, ..view })
-    };
-    let lives = pods.iter().map(life).collect();
-    Seen::Known(SlotsView {
-        count,
-        lives,
-        revision,
-        volume_bytes,
-        refused: None,
-        left: false,
-    })
 }
 
 /// The certificates as this pass saw them. Slots in which a member lived last count as well: while

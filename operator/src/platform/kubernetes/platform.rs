@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::Error;
 use super::clock::{Clock, ReadySince};
+use super::crashes::Crashes;
 use super::names::{Names, PodAddresses};
 use super::objects::{Object, Set};
 use super::tls::{AdminCredentials, Secrets};
@@ -32,6 +33,9 @@ pub struct Kubernetes {
     pub(super) settings: SettingsCheck,
     pub(super) clock: Clock,
     pub(super) ready_since: ReadySince,
+    pub(super) crashes: Crashes,
+    /// The generation for which no unused cert-manager Certificate exists.
+    pub(super) certificates_checked: Option<i64>,
     pub(super) members: Option<Members<PodAddresses>>,
     /// What the operator shows members.
     pub(super) credentials: Option<AdminCredentials>,
@@ -76,6 +80,8 @@ impl Kubernetes {
             settings,
             clock: Clock::default(),
             ready_since: ReadySince::default(),
+            crashes: Crashes::default(),
+            certificates_checked: None,
             members: None,
             credentials: None,
             leader: None,

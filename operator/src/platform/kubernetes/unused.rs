@@ -1,4 +1,5 @@
-//! Settings that nobody reads any more: ConfigMaps of earlier revisions, found so that they go.
+//! Finds objects that are no longer used, so that they are deleted: ConfigMaps of earlier revisions,
+//! and cert-manager Certificates after a change of the TLS mode.
 //!
 //! Assumes that pods and set were read in this pass. What cannot be read keeps everything: a map
 //! too many is harmless, one too few keeps a pod from starting. Must not know: what settings mean.
@@ -7,12 +8,15 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec};
 use kube::api::ListParams;
+use kube::core::DynamicObject;
 use kube::{Api, ResourceExt as _};
 
+use super::Error;
 use super::access::call;
 use super::names::Names;
-use super::objects::{Object, read_by, unused};
+use super::objects::{Object, read_by, unused, unwanted_certificates};
 use super::platform::{Kubernetes, LiveObjects};
+use crate::crd::TlsSpec;
 use crate::ids::Slot;
 use crate::observed::Seen;
 
@@ -43,6 +47,26 @@ impl Kubernetes {
         }
         let used: Vec<String> = specs.iter().flat_map(read_by).collect();
         unused(&live.names.cluster, &ours, wanted, &used)
+    }
+
+    /// Returns the Certificates of this cluster that the spec no longer needs, or `None` if the API
+    /// server did not respond.
+    pub(super) async fn unused_certificates(
+        &self,
+        names: &Names,
+        tls: &TlsSpec,
+    ) -> Option<Vec<Object>> {
+        let mut found = Vec::new();
+        for object in unwanted_certificates(names, tls) {
+            let api: Api<DynamicObject> =
+                Api::namespaced_with(self.client.clone(), &self.namespace, &object.resource);
+            match call("a Certificate cannot be read", api.get(&object.name)).await {
+                Ok(live) if names.own(&live.metadata) => found.push(object),
+                Err(Error::Unanswered(_)) => return None,
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Some(found)
     }
 
     /// Our maps by name; `None` when they cannot be listed.

@@ -1,30 +1,30 @@
-//! What is known of volumes: their claims, and two questions that only a claim in need raises.
+//! Builds the planner's view of the volumes from their PVCs.
 //!
-//! May it grow? Is the machine gone that it is tied to? Neither is asked of a claim that is well:
-//! a quiet cluster costs no reads for it. Must not know: what follows from the answers.
+//! StorageClasses and Nodes are read only for a PVC that must grow, that has another StorageClass
+//! than the spec, or whose pod cannot be scheduled. A quiet cluster costs no such reads.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::Api;
 
 use super::access::call;
-use super::claims;
 use super::names::Names;
 use super::platform::Kubernetes;
+use super::{claim_metadata, claims};
+use crate::crd::StorageSpec;
 use crate::ids::Slot;
-use crate::observed::{Growth, LifeState, Pending, Seen, SlotsView, VolumeView};
+use crate::observed::{Growth, LifeState, OtherClass, Pending, Seen, SlotsView, VolumeView};
 use crate::quantity;
 
 impl Kubernetes {
-    /// The volumes, by what their claims say and by what had to be asked besides. `size` is the one
-    /// that the spec asks for.
+    /// The volumes, by what their claims say and by what had to be asked besides.
     pub(super) async fn volumes(
         &self,
         names: &Names,
-        size: &str,
+        storage: &StorageSpec,
         claims: &Seen<BTreeMap<Slot, PersistentVolumeClaim>>,
         slots: &Seen<SlotsView>,
     ) -> Seen<BTreeMap<Slot, VolumeView>> {
@@ -32,10 +32,11 @@ impl Kubernetes {
             Seen::Known(claims) => claims,
             Seen::Unknown(why) => return Seen::Unknown(why.clone()),
         };
-        let wanted = quantity::bytes(size);
+        let wanted = quantity::bytes(&storage.size);
         let views = claims.iter().map(|(slot, claim)| async move {
             let mut view = claims::view(claim);
-            view.labelled = names.are_on(&claim.metadata);
+            view.labelled = claim_metadata::patch(names, storage, &claim.metadata).is_none();
+            view.other_class = self.other_class(claim, storage).await;
             // Asked only for a claim that is to grow and does not yet.
             let small = view
                 .requested_bytes
@@ -47,7 +48,7 @@ impl Kubernetes {
             let life = slots.known().and_then(|slots| slots.lives.get(slot));
             // Asked only for a pod that finds no place: everywhere else it has one.
             if life.is_some_and(|life| life.state == LifeState::Pending(Pending::Unschedulable)) {
-                view.node_gone = self.is_on_lost_machine(claim).await;
+                view.node_gone = self.is_on_deleted_node(claim).await;
             }
             (*slot, view)
         });
@@ -74,47 +75,32 @@ impl Kubernetes {
         }
     }
 
-    /// The claim's volume can only be used on machines of which none exists any more (H34).
-    /// Whatever cannot be read is no evidence.
-    async fn is_on_lost_machine(&self, claim: &PersistentVolumeClaim) -> bool {
-        let Some(volume) = claim
-            .spec
-            .as_ref()
-            .and_then(|spec| spec.volume_name.as_ref())
-        else {
-            return false;
+    /// Compares the StorageClass of a PVC with the spec. A spec without a class accepts any, because
+    /// the default class of a Kubernetes cluster can change.
+    async fn other_class(
+        &self,
+        claim: &PersistentVolumeClaim,
+        storage: &StorageSpec,
+    ) -> Option<OtherClass> {
+        let wanted = storage.storage_class_name.as_deref()?;
+        let has = claim.spec.as_ref()?.storage_class_name.as_deref();
+        if has.unwrap_or_default() == wanted {
+            return None;
+        }
+        let classes: Api<StorageClass> = Api::all(self.client.clone());
+        let doing = format!("StorageClass {wanted} cannot be read");
+        let obstacle = match wanted {
+            "" => None,
+            _ => match call(&doing, classes.get_opt(wanted)).await {
+                Ok(Some(_)) => None,
+                Ok(None) => Some(format!(
+                    "StorageClass {wanted} does not exist. Create it, or correct \
+                     spec.storage.storageClassName"
+                )),
+                Err(error) => Some(error.to_string()),
+            },
         };
-        let volumes: Api<PersistentVolume> = Api::all(self.client.clone());
-        let doing = "the volume cannot be read";
-        let Ok(Some(volume)) = call(doing, volumes.get_opt(volume)).await else {
-            return false;
-        };
-        let machines = machines(&volume);
-        let nodes: Api<Node> = Api::all(self.client.clone());
-        let reads = machines.iter().map(|name| call(doing, nodes.get_opt(name)));
-        let found = join_all(reads).await;
-        !found.is_empty() && found.iter().all(|node| matches!(node, Ok(None)))
+        let wanted = wanted.to_owned();
+        Some(OtherClass { wanted, obstacle })
     }
-}
-
-/// The machines a volume is tied to; empty when it is not.
-fn machines(volume: &PersistentVolume) -> Vec<String> {
-    let required = volume
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    let terms = required
-        .into_iter()
-        .flat_map(|required| &required.node_selector_terms);
-    let expressions = terms.flat_map(|term| {
-        let by_label = term.match_expressions.iter().flatten();
-        by_label.chain(term.match_fields.iter().flatten())
-    });
-    let by_name = expressions.filter(|expression| {
-        let keys = ["kubernetes.io/hostname", "metadata.name"];
-        keys.contains(&expression.key.as_str()) && expression.operator == "In"
-    });
-    by_name
-        .flat_map(|expression| expression.values.clone().unwrap_or_default())
-        .collect()
 }

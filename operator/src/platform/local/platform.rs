@@ -21,8 +21,9 @@ use crate::observed::{
 };
 use crate::plan::Step;
 use crate::platform::auth::declaration;
-use crate::platform::calls::{leader_slot, who_can_say};
+use crate::platform::calls::who_can_say;
 use crate::platform::io::{entropy, now};
+use crate::platform::members::leader_slot;
 use crate::platform::members::{Answer, IDENTITY_TIMEOUT};
 use crate::reconcile::{Observation, Platform};
 use crate::record::Record;
@@ -245,6 +246,7 @@ impl Platform for Local {
             lives: self.lives(&nodes),
             revision: Some(self.revision()),
             volume_bytes: None,
+            other_class: false,
         };
         let object = ObjectView {
             uid: self.state.uid.clone(),

@@ -67,6 +67,7 @@ impl Volume {
             requested_bytes: None,
             growth: Growth::Possible,
             node_gone: false,
+            other_class: None,
             name: None,
         }))
     }

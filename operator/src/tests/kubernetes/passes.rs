@@ -257,7 +257,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("certificates", &["get", "create", "patch", "delete"]),
     ("events", &["list"]),
     ("persistentvolumes", &["get"]),
-    ("nodes", &["get"]),
+    ("nodes", &["get", "list"]),
 ];
 
 #[tokio::test]

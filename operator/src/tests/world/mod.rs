@@ -387,6 +387,7 @@ impl World {
                 requested_bytes: self.growing.map(|_| volume.requested),
                 growth: self.growth(volume),
                 node_gone: self.stranded.contains(slot),
+                other_class: None,
                 name: None,
             };
             (*slot, view)
@@ -399,6 +400,7 @@ impl World {
                 count: self.count,
                 refused: None,
                 left: false,
+                other_class: false,
                 lives: self.lives.iter().map(life).collect(),
                 revision: self.revision.map(|revision| format!("r{revision}")),
                 volume_bytes: self.template_bytes.filter(|_| self.growing.is_some()),

@@ -4,12 +4,13 @@
 //! its API does not exist, applying fails with a message that says so, and nothing starts.
 
 use kube::core::ApiResource;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::super::names::Names;
 use super::super::tls::{Source, cluster_names, mode};
 use super::{Inputs, Object, RENDERED, annotate, digest, prune};
 use crate::certificates::{Holder, Use};
-use crate::crd::{IssuerRef, TlsMode};
+use crate::crd::{IssuerRef, TlsMode, TlsSpec};
 
 pub const GROUP: &str = "cert-manager.io";
 
@@ -28,6 +29,13 @@ pub(super) fn render(inputs: &Inputs) -> Vec<Object> {
     wanted.collect()
 }
 
+/// Returns the Certificates that must not exist, because the spec uses another mode.
+pub fn unwanted(names: &Names, tls: &TlsSpec) -> Vec<Object> {
+    let uses = [Use::Peer, Use::Client].into_iter();
+    let uses = uses.filter(|of| mode(tls, *of) != TlsMode::CertManager);
+    uses.map(|of| object(names, of, None)).collect()
+}
+
 /// cert-manager parses durations with Go, which has no days or weeks.
 fn go_duration(text: &str) -> String {
     match crate::quantity::duration_ms(text) {
@@ -38,7 +46,6 @@ fn go_duration(text: &str) -> String {
 
 fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> Object {
     let names = inputs.names;
-    let name = format!("{}-{}", names.cluster, of.label());
     let secret = Source::wanted(names, &inputs.spec.tls, of).secret;
     let (holder, usages) = match of {
         Use::Peer => (
@@ -52,14 +59,14 @@ fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> 
     };
     let holders = cluster_names(names);
     let (addresses, dns): (Vec<String>, Vec<String>) = holders
-        .alternatives(holder)
+        .alternatives_with(holder, &inputs.spec.tls.client.extra_names)
         .into_iter()
         .partition(|name| name.parse::<std::net::IpAddr>().is_ok());
     let mut body = json!({
         "apiVersion": "cert-manager.io/v1",
         "kind": "Certificate",
         "metadata": {
-            "name": name,
+            "name": name(names, of),
             "namespace": names.namespace,
             "labels": names.labels(),
             "ownerReferences": [names.owner()],
@@ -76,8 +83,19 @@ fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> 
         },
     });
     prune(&mut body);
-    let digest = digest(&body);
-    annotate(&mut body, RENDERED, &digest);
+    object(names, of, Some(body))
+}
+
+fn name(names: &Names, of: Use) -> String {
+    format!("{}-{}", names.cluster, of.label())
+}
+
+fn object(names: &Names, of: Use, mut body: Option<Value>) -> Object {
+    let name = name(names, of);
+    let digest = body.as_ref().map(digest).unwrap_or_default();
+    if let Some(body) = &mut body {
+        annotate(body, RENDERED, &digest);
+    }
     Object {
         id: format!("certificate/{name}"),
         resource: ApiResource {
@@ -88,7 +106,7 @@ fn certificate(inputs: &Inputs, of: Use, issuer: &IssuerRef, duration: &str) -> 
             plural: "certificates".to_owned(),
         },
         name,
-        body: Some(body),
+        body,
         digest,
     }
 }

@@ -26,7 +26,7 @@ use sha2::{Digest as _, Sha256};
 use super::names::Names;
 use crate::crd::KvClusterSpec;
 
-pub use issuer::GROUP as ISSUER_GROUP;
+pub use issuer::{GROUP as ISSUER_GROUP, unwanted as unwanted_certificates};
 pub use set::{INPUTS, Set, set};
 
 /// Annotation: the digest of what we rendered.

@@ -19,7 +19,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{LABEL_EPOCH, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
 use super::{Inputs, config, settings, tls};
-use crate::crd::{ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, PullPolicy, TlsMode};
+use crate::crd::{
+    ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, TlsMode,
+};
 
 /// The user and group of the process and of its files.
 const USER: i64 = 65_532;
@@ -28,6 +30,8 @@ const USER: i64 = 65_532;
 const MOUNT: &str = "/var/lib/quorate";
 /// Seconds between the pod leaving the Services and the node being told to stop.
 const LEAVE_S: i64 = 2;
+/// Selects the container that `kubectl logs` and `kubectl exec` use.
+const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
     let (names, spec) = (inputs.names, inputs.spec);
@@ -38,6 +42,12 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
     if let Some(at) = inputs.restarted_at {
         annotations.insert(ANNOTATION_RESTARTED_AT.to_owned(), at.to_owned());
     }
+    if !spec.init_containers.is_empty() || !spec.sidecars.is_empty() {
+        let default = annotations.entry(DEFAULT_CONTAINER.to_owned());
+        default.or_insert_with(|| MEMBER_CONTAINER.to_owned());
+    }
+    let mut containers = vec![container(inputs)];
+    containers.extend(spec.sidecars.iter().map(restricted));
     let scheduling = &spec.scheduling;
     let account = spec.service_account_name.as_ref();
     let secrets = spec.image.pull_secrets.iter();
@@ -51,9 +61,10 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
             service_account_name: Some(account.unwrap_or(&names.cluster).clone()),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
-            security_context: Some(pod_security(spec.pod_security_context.clone())),
+            security_context: Some(pod_security(spec)),
             termination_grace_period_seconds: Some(spec.termination_grace_period_seconds),
-            containers: vec![container(inputs)],
+            init_containers: Some(spec.init_containers.iter().map(restricted).collect()),
+            containers,
             volumes: Some(volumes(inputs)),
             image_pull_secrets: Some(
                 secrets
@@ -114,13 +125,24 @@ fn mounts(inputs: &Inputs) -> Vec<VolumeMount> {
     }];
     mounts.extend(tls::mounts(inputs));
     mounts.push(settings::mount());
-    mounts.extend(inputs.spec.extra_volumes.iter().map(|extra| VolumeMount {
-        name: extra.volume.name.clone(),
-        mount_path: extra.mount_path.clone(),
-        read_only: Some(extra.read_only),
-        ..VolumeMount::default()
+    mounts.extend(inputs.spec.extra_volumes.iter().filter_map(|extra| {
+        Some(VolumeMount {
+            name: extra.volume.name.clone(),
+            mount_path: extra.mount_path.clone()?,
+            read_only: Some(extra.read_only),
+            ..VolumeMount::default()
+        })
     }));
     mounts
+}
+
+/// Gives a container from the spec the member's default security context, so that the pod still
+/// meets the restricted profile. Fields that the container sets take precedence.
+fn restricted(container: &Container) -> Container {
+    Container {
+        security_context: Some(container_security(container.security_context.clone())),
+        ..container.clone()
+    }
 }
 
 fn container(inputs: &Inputs) -> Container {
@@ -131,7 +153,7 @@ fn container(inputs: &Inputs) -> Container {
         PullPolicy::Never => "Never",
     };
     Container {
-        name: "quorate".to_owned(),
+        name: MEMBER_CONTAINER.to_owned(),
         image: Some(image(&spec.image, &spec.version)),
         image_pull_policy: Some(pull.to_owned()),
         // What it said last stands in the pod's status, and so in the condition: without logs.
@@ -228,20 +250,26 @@ fn probe(path: &str, period_s: i32, timeout_s: i32, failures: i32) -> Probe {
 }
 
 /// The restricted profile, with the spec's fields over it.
-fn pod_security(overrides: Option<PodSecurityContext>) -> PodSecurityContext {
+fn pod_security(spec: &KvClusterSpec) -> PodSecurityContext {
+    // A platform can assign another user ID with the same group, and the new user can only open the
+    // existing files after the kubelet has made them group-accessible.
+    let (id, policy) = match spec.platform_user_ids {
+        true => (None, "Always"),
+        false => (Some(USER), "OnRootMismatch"),
+    };
     let mut context = PodSecurityContext {
         run_as_non_root: Some(true),
-        run_as_user: Some(USER),
-        run_as_group: Some(USER),
-        fs_group: Some(USER),
-        fs_group_change_policy: Some("OnRootMismatch".to_owned()),
+        run_as_user: id,
+        run_as_group: id,
+        fs_group: id,
+        fs_group_change_policy: Some(policy.to_owned()),
         seccomp_profile: Some(SeccompProfile {
             type_: "RuntimeDefault".to_owned(),
             localhost_profile: None,
         }),
         ..PodSecurityContext::default()
     };
-    if let Some(overrides) = overrides {
+    if let Some(overrides) = spec.pod_security_context.clone() {
         context.merge_from(overrides);
     }
     context

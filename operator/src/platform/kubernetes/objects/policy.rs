@@ -13,6 +13,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
 use super::{Inputs, Object, absent, present};
 
+/// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
+const DNS_PORTS: [u16; 2] = [53, 5353];
+
 /// The policy, or its absence where the spec disables it.
 pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
@@ -33,6 +36,20 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         ip_block: None,
     };
     let from = |sources: &Vec<NetworkPolicyPeer>| (!sources.is_empty()).then(|| sources.clone());
+    let dns = DNS_PORTS.into_iter();
+    let egress = [
+        NetworkPolicyEgressRule {
+            ports: Some(
+                dns.flat_map(|it| [port("UDP", it), port("TCP", it)])
+                    .collect(),
+            ),
+            to: None,
+        },
+        NetworkPolicyEgressRule {
+            ports: Some(vec![port("TCP", PORT_PEER)]),
+            to: Some(vec![members()]),
+        },
+    ];
     let policy = NetworkPolicy {
         metadata: names.metadata(names.cluster.clone()),
         spec: Some(NetworkPolicySpec {
@@ -44,16 +61,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
                 ingress(PORT_CLIENT, from(&wanted.client_from)),
                 ingress(PORT_METRICS, from(&wanted.metrics_from)),
             ]),
-            egress: Some(vec![
-                NetworkPolicyEgressRule {
-                    ports: Some(vec![port("UDP", 53), port("TCP", 53)]),
-                    to: None,
-                },
-                NetworkPolicyEgressRule {
-                    ports: Some(vec![port("TCP", PORT_PEER)]),
-                    to: Some(vec![members()]),
-                },
-            ]),
+            egress: Some([&egress[..], &wanted.egress].concat()),
         }),
     };
     present(&policy, names.cluster.clone())

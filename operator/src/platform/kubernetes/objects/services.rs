@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_ADMIN, PORT_CLIENT, PORT_PEER};
 use super::{Inputs, Object, present};
-use crate::crd::{ServiceType, TrafficPolicy};
+use crate::crd::{IpFamilyPolicy, ServiceType, TrafficPolicy};
 
 fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
@@ -59,15 +59,28 @@ pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
     };
     // Services that nobody outside can reach take none.
     let policy = (wanted.type_ != ServiceType::ClusterIP).then(|| policy.to_owned());
+    let families = wanted.ip_family_policy.map(|policy| match policy {
+        IpFamilyPolicy::SingleStack => "SingleStack",
+        IpFamilyPolicy::PreferDualStack => "PreferDualStack",
+        IpFamilyPolicy::RequireDualStack => "RequireDualStack",
+    });
+    let mut labels = wanted.labels.clone();
+    labels.extend(names.labels());
     let service = Service {
         metadata: ObjectMeta {
+            labels: Some(labels),
             annotations: Some(wanted.annotations.clone()),
             ..names.metadata(names.client())
         },
         spec: Some(ServiceSpec {
             type_: Some(type_.to_owned()),
             selector: Some(selector),
-            ports: Some(vec![port("client", PORT_CLIENT)]),
+            ports: Some(vec![ServicePort {
+                node_port: wanted.node_port,
+                ..port("client", PORT_CLIENT)
+            }]),
+            ip_family_policy: families.map(str::to_owned),
+            load_balancer_source_ranges: Some(wanted.load_balancer_source_ranges.clone()),
             load_balancer_class: wanted.load_balancer_class.clone(),
             external_traffic_policy: policy,
             ..ServiceSpec::default()

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use serde_json::{Value, json};
 
-use super::super::claims;
+use super::super::{claim_metadata, claims};
 use super::{Inputs, RENDERED, annotate, digest, pod, prune};
 use crate::settings::cold;
 
@@ -76,6 +76,7 @@ fn claim_template(inputs: &Inputs) -> PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(inputs.names.labels()),
+            annotations: Some(claim_metadata::protection()),
             ..ObjectMeta::default()
         },
         spec: Some(claims::spec(&inputs.spec.storage)),
@@ -110,9 +111,10 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
         }
         fields.insert("config".to_owned(), json!(cold(inputs.spec)));
     }
-    // Members take it while they run.
+    // Members load these while they run.
     if let Some(Value::Object(client)) = spec.pointer_mut("/tls/client") {
         client.remove("plaintext");
+        client.remove("extraNames");
     }
     let (epoch, restarted_at) = (inputs.epoch, inputs.restarted_at);
     Ok(digest(

@@ -10,7 +10,7 @@ use super::super::objects::{Object, RENDERED};
 use super::super::platform::Kubernetes;
 use super::store::{Secrets, annotation, entry};
 use super::{BUNDLE, KEY, LEAF, credentials_name};
-use crate::certificates::Use;
+use crate::certificates::{Use, sec1_pem};
 use crate::crd::ClientSecretSpec;
 
 impl Kubernetes {
@@ -51,7 +51,8 @@ impl Kubernetes {
         let signer = signer.kept();
         let others = String::from_utf8_lossy(bundle).replace(&signer.certificate_pem, "");
         let signer_first = signer.certificate_pem.clone() + &others;
-        let signer = (signer_first.as_bytes(), signer.key_pem.as_bytes());
+        let signer_key = sec1_pem(&signer.key_pem).unwrap_or_else(|| signer.key_pem.clone());
+        let signer = (signer_first.as_bytes(), signer_key.as_bytes());
         let from = Credentials {
             bundle,
             leaf,

@@ -122,7 +122,8 @@ impl Kubernetes {
                 let signer = signer
                     .ok_or_else(|| Error::Conflict("there is no authority to sign".to_owned()))?;
                 let life = (now_s, life_s);
-                self.issue_leaf(names, (of, kept), signer, life, asked.as_ref())
+                let extra = &cluster.spec.tls.client.extra_names;
+                self.issue_leaf((names, extra), (of, kept), signer, life, asked.as_ref())
                     .await
             }
             Step::Wait { .. } | Step::Rest { .. } => {
@@ -154,14 +155,14 @@ impl Kubernetes {
 
     async fn issue_leaf(
         &self,
-        names: &Names,
+        (names, extra): (&Names, &[String]),
         (of, kept): (Use, &Managed),
         signer: &Authority,
         (now_s, life_s): (i64, i64),
         asked: Option<&Asked>,
     ) -> Result<(), Error> {
         let issue = |holder: Holder| {
-            let issued = signer.issue(&cluster_names(names), holder, now_s, life_s);
+            let issued = signer.issue_with(&cluster_names(names), (holder, extra), now_s, life_s);
             let issued = issued.map_err(refused)?;
             Ok::<Change, Error>(Change::default().pair((LEAF, KEY), &issued))
         };

@@ -66,6 +66,14 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
         not_after_s: leaf.not_after_s,
         authority_not_after_s: leaf.not_after_s,
     };
+    let mut extra = spec.client.extra_names.iter().filter(|_| of == Use::Client);
+    if let Some(missing) = extra.find(|it| !leaf.dns_names.contains(it) && !leaf.covers(it)) {
+        let text = format!(
+            "Secret {name} has no certificate for {missing} yet. If this lasts, run `kubectl describe \
+             certificate` to see why cert-manager does not issue it."
+        );
+        return Err((Some(found), Problem::Awaited(text)));
+    }
     if !needs_authority(of, spec) {
         return Ok(found);
     }

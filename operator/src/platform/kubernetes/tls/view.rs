@@ -173,9 +173,12 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
         let address = name.parse().is_ok_and(|ip| leaf.ip_addresses.contains(&ip));
         address || leaf.dns_names.contains(name)
     };
-    let wanted = cluster_names(around.names).alternatives(holder);
+    let extra = &around.spec.client.extra_names;
+    let wanted = cluster_names(around.names).alternatives_with(holder, extra);
+    // A name that is removed from the spec must leave the certificate too.
+    let has_no_others = leaf.dns_names.len() + leaf.ip_addresses.len() == wanted.len();
     Some(LeafFacts {
-        names_fit: wanted.iter().all(named),
+        names_fit: has_no_others && wanted.iter().all(named),
         serial: leaf.serial,
         issuer: leaf.issuer,
         not_before_s: leaf.not_before_s,

@@ -1,0 +1,124 @@
+//! Adopts a cluster from the volumes that it has left behind.
+//!
+//! The stamp on a volume names its cluster. A PVC that was recreated for a retained
+//! PersistentVolume has no stamp. In that case the operator starts the members, and records the
+//! identity only after a quorum of them has reported it (H71). A member changes no data by starting.
+
+use super::{Facts, Latch, Note, Reason, Step, note};
+use crate::ids::{ClusterUuid, Slot};
+use crate::observed::{NodeState, Seen, Stamp};
+use crate::record::{BootstrapRecord, BootstrapState};
+
+fn stamps<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (Slot, &'a Stamp)> + use<'a> {
+    let volumes = facts.observed.volumes.known().into_iter().flatten();
+    volumes.filter_map(|(slot, volume)| Some((*slot, volume.stamp.as_ref()?)))
+}
+
+/// Records the identity of the cluster to adopt. `wanted` is `None` if any cluster is acceptable.
+pub(super) fn begin(facts: &Facts, wanted: Option<ClusterUuid>) -> Result<Step, Note> {
+    let reported = facts.observed.membership.known().map(|it| it.cluster_uuid);
+    let mut found = stamps(facts)
+        .map(|(_, stamp)| stamp.cluster_uuid)
+        .chain(reported);
+    if let Some(cluster_uuid) = found.find(|uuid| wanted.is_none_or(|wanted| wanted == *uuid)) {
+        return Ok(Step::Latch(Latch::Adopting { cluster_uuid }));
+    }
+    if let (Some(_), Seen::Unknown(why)) = (facts.unstamped().next(), &facts.observed.membership) {
+        return start(facts, why);
+    }
+    let name = &facts.observed.object.name;
+    let message = format!(
+        "spec.bootstrap.adopt is set, but no volume of the cluster was found. Bind its volumes to \
+         PVCs named data-{name}-0, data-{name}-1 and so on, or remove spec.bootstrap to start empty."
+    );
+    Err(note(Reason::AdoptionRequired, message))
+}
+
+/// Takes a cluster over whose members run and agree on who they are.
+pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, Note> {
+    let refused = |message: String| note(Reason::AdoptionRequired, message);
+    let membership = match &facts.observed.membership {
+        Seen::Known(membership) if membership.cluster_uuid == cluster_uuid => membership,
+        Seen::Known(membership) => {
+            return Err(refused(format!(
+                "The members that answer are of cluster {}, not of {cluster_uuid}.",
+                membership.cluster_uuid
+            )));
+        }
+        Seen::Unknown(why) => return start(facts, why),
+    };
+    let first = membership
+        .members
+        .iter()
+        .filter_map(|(id, member)| Some((member.slot?, *id)))
+        .min();
+    let Some((slot, member)) = first else {
+        return Err(refused(
+            "No member of that cluster has an address of this object.".to_owned(),
+        ));
+    };
+    Ok(Step::Latch(Latch::Done {
+        cluster_uuid,
+        bootstrap: BootstrapRecord {
+            state: BootstrapState::Done,
+            slot,
+            member,
+            incarnation: facts.next_incarnation(slot).saturating_sub(1),
+            volume: None,
+            directory: None,
+            completed_at: Some(facts.observed.now),
+        },
+        cluster_id: membership.cluster_id,
+        epoch: membership.epoch,
+    }))
+}
+
+/// Starts a pod for each volume, and waits for their members.
+fn start(facts: &Facts, why: &str) -> Result<Step, Note> {
+    let waiting = |message: String| Err(note(Reason::Bootstrapping, message));
+    let Seen::Known(slots) = &facts.observed.slots else {
+        return waiting("The pods could not be read.".to_owned());
+    };
+    let ours = stamps(facts).filter(|(_, stamp)| Some(stamp.cluster_uuid) == facts.cluster());
+    let all = ours
+        .map(|(slot, _)| slot)
+        .chain(facts.unstamped().map(|(slot, _)| *slot));
+    let needed = all.map(Slot::count).max().unwrap_or(0);
+    if slots.count.unwrap_or(0) < needed {
+        return Ok(Step::SetSlots {
+            count: needed,
+            was: slots.count,
+        });
+    }
+    let is_empty = |slot: u32| facts.node(Slot(slot)) == Some(&NodeState::Unjoined);
+    if (0..needed).all(is_empty) {
+        let message = "The volumes are empty, so there is no cluster to adopt. Delete this KvCluster \
+                       and its PVCs, and create it again without spec.bootstrap.adopt.";
+        return Err(note(Reason::BootstrapLost, message));
+    }
+    waiting(format!(
+        "Waiting for a quorum of the adopted members: {why}. The name, the namespace and the peer \
+         TLS mode must be those of the earlier cluster."
+    ))
+}
+
+/// Describes how to adopt existing data and how to discard it, with commands to copy.
+pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
+    let object = &facts.observed.object;
+    let name = &object.name;
+    let Some(namespace) = &object.namespace else {
+        let adopt = theirs.map_or_else(String::new, |uuid| format!("clusterUUID: {uuid}"));
+        return format!(
+            "To take the data over, write into the manifest under spec: bootstrap: {{adopt: \
+             {{{adopt}}}}}. To start empty, move the data away."
+        );
+    };
+    let adopt = theirs.map_or_else(String::new, |uuid| format!("\"clusterUUID\":\"{uuid}\""));
+    let volumes = facts.observed.volumes.known().into_iter().flatten();
+    let claims = Vec::from_iter(volumes.filter_map(|(_, it)| it.name.as_deref())).join(" ");
+    format!(
+        "To take the data over: kubectl -n {namespace} patch kvc {name} --type=merge -p \
+         '{{\"spec\":{{\"bootstrap\":{{\"new\":null,\"adopt\":{{{adopt}}}}}}}}}'. To start empty and \
+         lose it: kubectl -n {namespace} delete pvc {claims}."
+    )
+}
