@@ -1,46 +1,96 @@
-//! `cargo xtask quickstart`: runs the README's first command, and uses the cluster that it starts.
+//! `cargo xtask quickstart`: runs the local quickstart, and compares the output that it shows.
 //!
 //! The tests enable the simulator's features. This builds and runs the features that ship.
+//!
+//! The README's commands do not run a second time. Instead, each must also be in one of the two
+//! quickstarts. The end-to-end scenario `manual` runs the Kubernetes commands.
+
+mod transcript;
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::{http, shell, wait};
+use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
+use transcript::Step;
 
+const LOCAL: &str = "docs/quickstart.md";
+const KUBERNETES: &str = "docs/quickstart-kubernetes.md";
+/// The README's test command, which is a separate step of CI.
+const TEST: &str = "cargo xtask test";
+/// The README's install command. CI has no time for an optimized build.
+const INSTALL: &str = "cargo install --locked --path cli";
 /// The default ports may belong to a cluster of the developer.
 const BASE_PORT: u16 = 24_690;
 /// Includes compiling.
 const START_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The limit for each later command, as an argument of `timeout`.
+const COMMAND_TIMEOUT: &str = "120s";
 
 pub fn run() -> Result<()> {
-    let readme = shell::read(&shell::root().join("README.md"))?;
-    let command = readme.lines().find(|line| line.starts_with("cargo "));
-    let command = command.context("README.md has no cargo command")?;
+    check_readme()?;
     let data = shell::target().join("quickstart");
     if data.exists() {
         std::fs::remove_dir_all(&data)?;
     }
+    let steps = transcript::parse(&relocate(&read(LOCAL)?, &data))?;
+    let (first, rest) = steps.split_first().context("the quickstart is empty")?;
+    let command = &first.command;
+    let args = command.strip_prefix("cargo ");
+    let args = args.context("the quickstart must start with a cargo command")?;
     eprintln!("$ {command}");
     let mut up = shell::command("cargo")
-        .args(command.split(' ').skip(1))
+        .args(args.split(' '))
         .arg(format!("--base-port={BASE_PORT}"))
         .arg(format!("--data-dir={}", data.display()))
         .stdin(Stdio::null())
         .spawn()
         .context("cannot start cargo")?;
-    let used = use_cluster(&mut up);
+    let used = use_cluster(&mut up, rest);
     if up.try_wait()?.is_none() {
         // `cargo run` has replaced itself with the binary. This is the user's Ctrl-C.
         shell::run("kill", &["-INT", &up.id().to_string()])?;
     }
     let status = up.wait()?;
-    used?;
+    used.context(LOCAL)?;
     ensure!(status.success(), "`{command}` exited with {status}");
-    println!("quickstart: three members started, replicated a key and stopped");
+    println!("quickstart: {} commands work as shown", steps.len());
     Ok(())
 }
 
-fn use_cluster(up: &mut Child) -> Result<()> {
+fn read(path: &str) -> Result<String> {
+    shell::read(&shell::root().join(path))
+}
+
+/// Checks that the quickstarts or CI cover each command of the README, with the same output.
+fn check_readme() -> Result<()> {
+    ensure!(read(".ci/run")?.contains(TEST), "CI does not run `{TEST}`");
+    let covered = transcript::parse(&(read(LOCAL)? + &read(KUBERNETES)?))?;
+    for step in transcript::parse(&read("README.md")?)? {
+        let is_same = |other: &Step| {
+            other.command == step.command && (step.output.is_none() || other.output == step.output)
+        };
+        ensure!(
+            [TEST, INSTALL].contains(&step.command.as_str()) || covered.iter().any(is_same),
+            "README.md: neither quickstart has `{}` with the same output",
+            step.command
+        );
+    }
+    Ok(())
+}
+
+/// Replaces the default ports and directories in the page with those of this check.
+fn relocate(page: &str, data: &Path) -> String {
+    let page = page
+        .replace("$PWD/target", &shell::target().to_string_lossy())
+        .replace(".quorate/local", &data.to_string_lossy());
+    (0..7).fold(page, |page, ordinal| {
+        let [from, to] = [2379, BASE_PORT].map(|base| format!(":{}", base + 10 * ordinal));
+        page.replace(&from, &to)
+    })
+}
+
+fn use_cluster(up: &mut Child, steps: &[Step]) -> Result<()> {
     let ports = [0, 10, 20].map(|offset| BASE_PORT + offset);
     wait::try_until("three ready members", START_TIMEOUT, || {
         if let Some(status) = up.try_wait()? {
@@ -48,16 +98,25 @@ fn use_cluster(up: &mut Child) -> Result<()> {
         }
         Ok(ports.iter().all(|port| http::is_ok(*port, "/readyz")))
     })?;
-    let program = shell::target().join("debug/quorate");
-    let quorate = |port: u16, args: &[&str]| {
-        let endpoint = format!("--endpoints=127.0.0.1:{port}");
-        shell::output(&program.to_string_lossy(), &[args, &[&endpoint]].concat())
-    };
-    quorate(ports[0], &["put", "app/greeting", "hello"])?;
-    let value = quorate(ports[2], &["get", "app/greeting"])?;
-    ensure!(
-        value.lines().any(|line| line == "hello"),
-        "the third member returned {value:?}"
-    );
-    Ok(())
+    transcript::run(steps, &|script| {
+        let mut sh = shell::command("timeout");
+        sh.args([COMMAND_TIMEOUT, "sh", "-c", script]);
+        // The developer's own settings must not redirect the commands.
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("QUORATE_") {
+                sh.env_remove(name);
+            }
+        }
+        sh.env("QUORATE_ENDPOINTS", format!("localhost:{BASE_PORT}"));
+        sh.env("no_proxy", "localhost");
+        sh
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_quickstarts_cover_the_readme() {
+        super::check_readme().unwrap();
+    }
 }
