@@ -1,9 +1,9 @@
 # syntax=docker/dockerfile:1
-# The image of Quorate: one static program, both roles (`quorate node`, `quorate operator run`).
+# Builds the Quorate image. It contains one static binary, for members and for the operator.
 #   docker build --build-arg VERSION=0.1.1 -t quorate/quorate:0.1.1 .
-# Runs as a number and not as root, on a read-only root, from an empty base: no shell, no libraries.
-# A node needs one volume for its data directory and nothing else to write to.
-# `cargo xtask image` builds the same image without a container runtime; a test compares the two.
+# The image has no shell and no libraries. It runs as a numeric non-root user and supports a
+# read-only root file system. A member writes only to its data directory.
+# `cargo xtask image` builds the same image without a container engine. A test compares the two.
 
 FROM rust:1.95.0-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev && \
@@ -11,7 +11,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev &
 WORKDIR /src
 COPY . .
 ENV RUSTFLAGS="-C target-feature=+crt-static -C strip=debuginfo"
-# Naming the target keeps the flags away from build scripts and macros, which must stay dynamic.
+# With --target, the flags do not apply to build scripts and macros, which must link dynamically.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target="$(rustc -vV | sed -n 's/^host: //p')" && \

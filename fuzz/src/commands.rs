@@ -1,4 +1,4 @@
-//! Client requests and encoded commands, through the gate and into a store.
+//! Fuzzes client requests and encoded commands. It validates them and applies them to a store.
 
 use crate::input_bytes::Input;
 use bytes::Bytes;
@@ -38,7 +38,7 @@ pub fn propose(store: &mut Store, command: &Arc<[u8]>) {
         };
         store
             .apply(entry, command)
-            .expect("what passes the gate applies");
+            .expect("a validated command can be applied");
         store.end_batch();
     }
 }
@@ -53,7 +53,7 @@ fn run(bytes: &[u8], next: fn(&Store, &mut Input) -> Option<Arc<[u8]>>) {
             propose(&mut store, &command);
         }
     }
-    store.log().flush_all().expect("the disk has room");
+    store.log().flush_all().expect("the disk has free space");
     let state = |store: Store| {
         let reader = store.reader();
         (
@@ -122,7 +122,7 @@ pub fn encoded(bytes: &[u8]) {
     run(bytes, |_, input| {
         let command: Arc<[u8]> = input.piece().into();
         let again = Command::decode_shared(&command).ok()?.encode();
-        let decoded = Command::decode_shared(&again).expect("what was encoded decodes");
+        let decoded = Command::decode_shared(&again).expect("an encoded command can be decoded");
         assert_eq!(decoded.encode(), again);
         Some(command)
     });

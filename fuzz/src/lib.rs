@@ -1,7 +1,8 @@
-//! Fuzz targets for the parsers that we wrote. `cargo xtask fuzz` runs them under libFuzzer.
+//! Fuzz targets for our own parsers. `cargo xtask fuzz` runs them under libFuzzer.
 //!
-//! A target panics when its input breaks a rule. Inputs that once did are kept in `findings/`, in
-//! files whose names start with the target's, and the test of this crate runs them.
+//! A target panics when an input violates an invariant. Such inputs are saved in `findings/`, with
+//! the target's name as a prefix, and this crate's test replays them. The CLI has no library
+//! target, so its parsers are included through symbolic links.
 
 mod commands;
 mod input_bytes;

@@ -1,7 +1,8 @@
-//! Recovery from damaged files. It may refuse them, but it must not return what was never written.
+//! Fuzzes recovery from damaged files. Recovery may reject the files, but it must never return data
+//! that was not written.
 //!
-//! Random bytes would not pass the checksums. The input therefore describes what is written to a
-//! log, and then how its files are damaged.
+//! Random bytes would not pass the checksums. The input therefore describes the writes to a log,
+//! and then the damage to its files.
 
 use crate::commands::{encode, open, propose};
 use crate::input_bytes::Input;
@@ -70,7 +71,7 @@ pub fn wal(bytes: &[u8]) {
             hard_state: Some(HardState { term, vote: None }),
             entries: vec![entry.clone()],
         };
-        wal.append(&[persist]).expect("the disk has room");
+        wal.append(&[persist]).expect("the disk has free space");
         if choice & 2 == 0 {
             wal.sync().expect("the disk works");
         }
@@ -123,7 +124,7 @@ pub fn history(bytes: &[u8]) {
         };
         propose(&mut store, &encode(op));
         if choice & 32 == 0 {
-            store.log().flush_all().expect("the disk has room");
+            store.log().flush_all().expect("the disk has free space");
         }
         states.push(state(&store));
     }

@@ -1,4 +1,4 @@
-//! Text that users and token issuers write.
+//! Fuzzes the parsers of text that comes from users and token issuers.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -16,7 +16,7 @@ const NOW_S: u32 = 1000;
 static KEYS: LazyLock<(Jwt, hmac::Key)> = LazyLock::new(|| {
     let secret: [u8; 32] = generate(&SystemRandom::new()).expect("randomness").expose();
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&file, secret).expect("room for the key");
+    std::fs::write(&file, secret).expect("space for the key");
     let jwt = Jwt::open(&JwtSettings {
         method: "HS256".to_owned(),
         private_key: Some(file.path().to_owned()),

@@ -1,4 +1,4 @@
-//! Binary formats that come from outside the member.
+//! Fuzzes the decoders of binary data that comes from outside the member.
 
 use quorate_kv::Members;
 use quorate_member::testing::frames::reencoded;
@@ -22,7 +22,7 @@ pub fn peer_frames(bytes: &[u8]) {
 /// A snapshot file of etcd or of Quorate, restored without its checksum.
 pub fn snapshot_file(bytes: &[u8]) {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    std::fs::write(&file, bytes).expect("room for the input");
+    std::fs::write(&file, bytes).expect("space for the input");
     if let Ok(summary) = Snapshot::open(file.path(), false).and_then(Snapshot::summary) {
         assert!(summary.revision >= 1 && summary.keys <= bytes.len() as u64);
     }

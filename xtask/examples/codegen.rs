@@ -1,10 +1,8 @@
-//! What `cargo xtask codegen` runs: Rust types, clients and descriptors from the files under
-//! `api/proto`.
+//! Generates Rust types, clients and descriptors from `api/proto`, for `cargo xtask codegen`.
 //!
-//! The result is committed in `api/src/gen`, so that building Quorate needs no code generator;
-//! `--check` compares instead of writing, which is what continuous integration runs. An example, so
-//! that `xtask` itself does not wait for the compiler of protos.
-//! Must not know: what the messages are used for.
+//! The output is committed in `api/src/gen`, so that building Quorate needs no code generator. With
+//! `--check`, it compares the output and writes nothing. It is a Cargo example so that `xtask` does
+//! not depend on the protobuf compiler.
 
 use anyhow::{Context, Result, bail};
 use prost::Message;

@@ -1,4 +1,5 @@
-//! `cargo xtask clients`: the programs of `examples/`, with etcd's libraries, on three members.
+//! `cargo xtask clients`: runs the examples in `examples/` against three members. They use etcd's
+//! client libraries.
 
 use crate::checks;
 use anyhow::{Result, ensure};

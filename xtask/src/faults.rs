@@ -1,8 +1,8 @@
-//! `cargo xtask faults`: takes every guard of the operator out in turn, and demands that the tests
-//! which the fault matrix names for it fail.
+//! `cargo xtask faults`: disables each operator guard in turn, and checks that the tests which the
+//! fault matrix lists for it fail.
 //!
-//! The bugs are the changes of `operator/injected-bugs.txt`, made in a copy of the workspace
-//! (`planted.rs`). Must not know: what a bug does.
+//! The injected bugs are in `operator/injected-bugs.txt`. `planted.rs` applies them to a copy of
+//! the workspace.
 
 use crate::{checks, planted};
 use anyhow::{Context, Result, bail};
@@ -13,9 +13,9 @@ use std::process::{Command, Stdio};
 /// What is to be proved.
 #[derive(clap::Args, Default)]
 pub struct Options {
-    /// Only bugs whose name, or hazards whose number (`H12`), is this.
+    /// Run only the bug with this name, or the hazard with this number, such as `H12`.
     only: Option<String>,
-    /// Look for the first seed of the random tests that finds each bug, instead.
+    /// Instead, search for the first seed of the random tests that finds each bug.
     #[arg(long)]
     seeds: bool,
 }
@@ -57,14 +57,14 @@ pub fn run(options: &Options) -> Result<()> {
     }
     if !missed.is_empty() {
         bail!(
-            "{} guards can be taken out and the test named for them passes: {}. Mend the test, or \
-             the row in operator/src/tests/matrix/rows.rs",
+            "{} tests pass although their guard is disabled: {}. Fix the test, or its row in \
+             operator/src/tests/matrix/rows.rs",
             missed.len(),
             missed.join("; ")
         );
     }
     println!(
-        "{} proofs: each test fails without the guard it stands for",
+        "{} proofs: each test fails when its guard is disabled",
         proofs.len()
     );
     Ok(())
@@ -118,7 +118,7 @@ struct Build {
 impl Build {
     fn make() -> Result<Build> {
         let workspace = planted::workspace()?;
-        eprintln!("faults: building the operator's tests with planted bugs");
+        eprintln!("faults: building the operator's tests with injected bugs");
         let mut command = shell::command("cargo");
         command.current_dir(&workspace);
         // What others have built of dependencies is used again.
@@ -181,7 +181,7 @@ impl Build {
         }
         let (file, name) = test
             .split_once("::")
-            .with_context(|| format!("{test}: a script, or a file and a function"))?;
+            .with_context(|| format!("{test}: expected a script, or a file and a function"))?;
         let module = |root: &str| {
             let path = file.strip_prefix(root)?.strip_suffix(".rs")?;
             Some(path.replace('/', "::").replace("::mod", ""))
@@ -189,8 +189,9 @@ impl Build {
         if let Some(module) = module("operator/src/tests/") {
             return Ok((format!("tests::{module}::{name}"), None));
         }
-        let module = module("operator/src/")
-            .with_context(|| format!("{test}: bugs of the operator are found by its own tests"))?;
+        let module = module("operator/src/").with_context(|| {
+            format!("{test}: an operator bug must name one of the operator's tests")
+        })?;
         Ok((format!("{module}::tests::{name}"), None))
     }
 }
@@ -204,7 +205,7 @@ fn said(mut command: Command, bug: &str) -> Result<String> {
     command
         .env("QUORATE_PLANTED", bug)
         .env("RUST_BACKTRACE", "0");
-    let output = command.output().context("starting a test program")?;
+    let output = command.output().context("cannot start a test binary")?;
     let text = [output.stdout, output.stderr].concat();
     Ok(String::from_utf8_lossy(&text).into_owned())
 }

@@ -1,5 +1,5 @@
-//! `cargo xtask foreign`: OpenStack's tooz and Patroni, unchanged, on three members. The trials are
-//! in `xtask/foreign`, in the language of those two.
+//! `cargo xtask foreign`: runs OpenStack's tooz and Patroni, unmodified, against three members. The
+//! tests are written in Python and are in `xtask/foreign`.
 
 use anyhow::{Context, Result};
 use quorate_support::shell;
@@ -11,10 +11,10 @@ const PYTHON: &str = "/usr/bin/python3";
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Faults under Patroni; half of them with TLS and users.
+    /// The number of faults to inject under Patroni. Half of them run with TLS and users.
     #[arg(long, default_value_t = 100)]
     pub faults: u32,
-    /// Decides their order.
+    /// The seed that determines the order of the faults.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 }

@@ -106,7 +106,7 @@ pub fn run(options: &Options) -> Result<()> {
             &args,
             &[("QUORATE_FUZZ", name)],
         )
-        .context("fix the fault, and commit the input that is now in fuzz/findings")?;
+        .context("fix the bug, and commit the input that is now in fuzz/findings")?;
     }
     Ok(())
 }

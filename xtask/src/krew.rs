@@ -1,4 +1,4 @@
-//! `cargo xtask krew`: the plugin of kubectl as krew installs it.
+//! `cargo xtask krew`: packages the kubectl plugin and its manifest for krew.
 
 use anyhow::Result;
 use quorate_support::cluster;

@@ -1,5 +1,5 @@
-//! `cargo xtask kube` and `cargo xtask image` are the program of `e2e/`. It is compiled when
-//! it is asked for: no other command waits for what it needs.
+//! `cargo xtask kube` and `cargo xtask image`: build and run the binary in `e2e/`. It is built on
+//! demand, so that other commands do not wait for its dependencies.
 
 use crate::checks::built;
 use anyhow::{Error, Result};

@@ -1,4 +1,4 @@
-//! The runs that take too long for CI. Run them before a release.
+//! `cargo xtask nightly`: runs the checks that take too long for CI. Run them before a release.
 
 use crate::{
     bench, checks, compat, console, deny, dist, faults, foreign, fuzz, kube, planted, upgrade,
@@ -10,45 +10,45 @@ use quorate_support::shell;
 /// Each can be run by itself.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Part {
-    /// Security advisories against the locked dependencies.
+    /// Checks the locked dependencies for security advisories.
     Dependencies,
-    /// A million seeds of the core.
+    /// Simulates the Raft core with a million seeds.
     Core,
-    /// 50,000 seeds of whole nodes.
+    /// Simulates full nodes with 50,000 seeds.
     Nodes,
-    /// 50,000 with watchers and leases.
+    /// Simulates 50,000 seeds with watchers and leases.
     Watches,
-    /// 50,000 with feature levels, upgrades and rollbacks.
+    /// Simulates 50,000 seeds with feature levels, upgrades and rollbacks.
     Levels,
-    /// 50,000 with users and permissions.
+    /// Simulates 50,000 seeds with users and permissions.
     Auth,
-    /// 50,000 more; with the five parts before it, every mark is reached 100 times.
+    /// Simulates 50,000 more seeds, and checks that all six parts reached each mark 100 times.
     MoreNodes,
-    /// The simulator finds every planted bug.
+    /// Checks that the simulator finds its injected bugs.
     Planted,
-    /// Scenarios find the planted bugs that are beyond the reach of seeds.
+    /// Checks that tests find the injected bugs that seeds cannot reach.
     Scenarios,
-    /// The operator's tests find every guard that is taken out.
+    /// Checks that the operator's tests detect every disabled guard.
     Faults,
-    /// 200,000 generated requests to Quorate and to etcd.
+    /// Sends 200,000 generated requests to Quorate and to etcd.
     Differential,
-    /// Ten minutes for each fuzz target.
+    /// Runs each fuzz target for ten minutes.
     Fuzz,
-    /// Cancelled calls and 20,000 leases with etcd's Go client.
+    /// Tests canceled calls and 20,000 leases with etcd's Go client.
     GoClient,
-    /// tooz, and Patroni under 100 faults.
+    /// Runs tooz's tests, and Patroni under 100 faults.
     Foreign,
-    /// The comparison with etcd, and the long scenarios on Kubernetes.
+    /// Runs the comparison with etcd, and the long scenarios on Kubernetes.
     Kube,
-    /// The console in all four looks, and with ten million keys.
+    /// Tests the console in both themes, at both widths, and with ten million keys.
     Console,
-    /// A rolling upgrade from the latest release and back, with processes and with Helm.
+    /// Runs a rolling upgrade from the latest release and back, with processes and with Helm.
     Upgrade,
-    /// The release packages, and a cluster from each.
+    /// Builds the release packages and starts a cluster from each.
     Dist,
-    /// Long tests of real processes.
+    /// Runs 20 rounds of the tests with real processes.
     Processes,
-    /// Benchmarks beside etcd.
+    /// Runs all benchmarks.
     Bench,
 }
 

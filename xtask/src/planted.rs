@@ -1,6 +1,7 @@
-//! Planted bugs: the changes of two files, read, checked, and applied to one copy of the workspace.
+//! Applies the injected bugs to a copy of the workspace, so that shipped code never contains them.
 //!
-//! What is shipped never has them. Must not know: what a bug does.
+//! The bugs are patches in `operator/injected-bugs.txt` and `sim/injected-bugs.txt`. A tidy rule
+//! checks that every patch still applies.
 
 use anyhow::{Context, Result, bail};
 use quorate_support::shell;
@@ -76,7 +77,7 @@ fn changed(
         match change(&before, &one) {
             Some(after) => drop(files.insert(one.path.to_owned(), after)),
             None => misfits.push(format!(
-                "{}: these lines are not in {}, or not only once:\n{}",
+                "{}: these lines must occur exactly once in {}:\n{}",
                 CHANGES.join(" or "),
                 one.path,
                 one.old
@@ -122,7 +123,7 @@ pub fn workspace() -> Result<PathBuf> {
         let Ok(mut at) = modified(&source) else {
             continue;
         };
-        let parent = copy.parent().context("a file lies in a folder")?;
+        let parent = copy.parent().context("a file has a directory")?;
         fs::create_dir_all(parent)?;
         match changed.remove(name) {
             Some(text) => {
@@ -155,7 +156,7 @@ pub fn prove_scenarios() -> Result<()> {
         ]);
         command.env("CARGO_TARGET_DIR", &target);
         let output = command.env("QUORATE_PLANTED", row).output();
-        Ok(String::from_utf8_lossy(&output.context("starting cargo")?.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&output.context("cannot start cargo")?.stdout).into_owned())
     };
     let mut missed = Vec::new();
     for line in shell::read(&copy.join(CHANGES[1]))?.lines() {
@@ -174,7 +175,7 @@ pub fn prove_scenarios() -> Result<()> {
     }
     if !missed.is_empty() {
         bail!(
-            "these must fail with their bug, and only then: {}",
+            "these tests must fail with their bug and pass without it: {}",
             missed.join("; ")
         );
     }

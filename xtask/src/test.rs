@@ -1,4 +1,4 @@
-//! `cargo xtask test`: every test that needs nothing but this repository and Rust.
+//! `cargo xtask test`: runs every test that needs only this repository and Rust.
 //!
 //! It runs the same binaries as `cargo test --workspace`, but in two lanes. Tests of real members
 //! mostly wait, so the tests that only compute run alongside them, at a lower priority.
@@ -131,7 +131,7 @@ fn run_suite(suite: &Suite, niceness: u8) -> Result<Vec<Outcome>> {
     }
     let status = child.wait()?;
     if !status.success() && outcomes.iter().all(|outcome| outcome.failure.is_none()) {
-        bail!("the tests of {} ended with {status}", suite.name);
+        bail!("the tests of {} exited with {status}", suite.name);
     }
     Ok(outcomes)
 }
@@ -164,7 +164,7 @@ fn report(outcomes: &mut [Outcome]) -> Result<()> {
         outcomes.len() - failed.len(),
         failed.len()
     );
-    ensure!(!outcomes.is_empty(), "no test has run");
+    ensure!(!outcomes.is_empty(), "no test ran");
     ensure!(
         failed.is_empty(),
         "these tests failed:\n  {}",

@@ -1,4 +1,4 @@
-//! A large store is saved, and a large etcd is moved in, both while they are written.
+//! Benchmarks a snapshot of a large store and a migration from a large etcd, both under writes.
 
 use super::control;
 use super::load::{ETCD, QUORATE, Stage, Trial, above};
@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 pub const ALL: &[Trial] = &[
-    ("backup: 2 GiB are saved under writes", save),
-    ("backup: a million keys are migrated under writes", migrate),
+    ("backup: save 2 GiB under writes", save),
+    ("backup: migrate a million keys under writes", migrate),
 ];
 
 fn program(stage: &Stage) -> String {
@@ -40,13 +40,13 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
         let saved = scope.spawn(|| timed(|| shell::output(&quorate, &args)));
         // The file gets its name last.
         let busy = puts(&format!("--rate={rate} --for=10m --until={file}"));
-        (busy, saved.join().expect("it only waits"))
+        (busy, saved.join().expect("the thread does not panic"))
     });
     let (busy, (_, seconds)) = (busy?, saved?);
     let quiet = puts(&format!("--rate={rate} --for={seconds}s"))?;
     println!(
-        "  {} MiB in {seconds:.1} s beside {rate:.0} puts a second, whose p99 is {:.1} ms, and \
-         {:.1} ms without it",
+        "  {} MiB in {seconds:.1} s at {rate:.0} puts/s; their p99 is {:.1} ms during the \
+         backup and {:.1} ms without it",
         std::fs::metadata(&file)?.len() >> 20,
         busy.p99_ms,
         quiet.p99_ms
@@ -56,8 +56,8 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
     let before = hash(stage, &cluster, &revision)?;
     cluster.restore(&file, "elsewhere")?;
     let after = hash(stage, &cluster, &revision)?;
-    ensure!(before == after, "the hash was {before}, and is {after}");
-    println!("  restored, the hash at revision {revision} is the same: {after}");
+    ensure!(before == after, "the hash changed from {before} to {after}");
+    println!("  after the restore, the hash at revision {revision} is unchanged: {after}");
     Ok(Vec::from_iter(above(
         "p99 in ms",
         busy.p99_ms,
@@ -84,7 +84,7 @@ fn migrate(stage: &Stage) -> Result<Vec<String>> {
     let ended = following.try_wait()?;
     following.kill()?;
     following.wait()?;
-    ensure!(ended.is_none(), "the migration has ended by itself");
+    ensure!(ended.is_none(), "the migration exited early");
     let finish = [&args[..], &["--finish"]].concat();
     let (_, seconds) = timed(|| shell::output(&quorate, &finish))?;
     // A tenth at a time, and not by the program whose work this is.
@@ -99,7 +99,7 @@ fn migrate(stage: &Stage) -> Result<Vec<String>> {
     }
     ensure!(keys == 1_000_000, "{keys} keys were compared");
     println!(
-        "  {keys} keys are equal after {} puts meanwhile; finishing took {seconds:.1} s",
+        "  {keys} keys are equal after {} concurrent puts; finishing took {seconds:.1} s",
         written?.count
     );
     Ok(Vec::new())

@@ -1,4 +1,5 @@
-//! Runs a load of `tools/src/load.go` against a cluster, and measures the members meanwhile.
+//! Runs a workload from `xtask/support/src/load.go` against a cluster, and measures the CPU time
+//! and memory of its members.
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::cluster::{Cluster, Server};
@@ -64,19 +65,19 @@ impl Stage<'_> {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("cannot start the load")?;
+            .context("cannot start the load generator")?;
         let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
         let mut hear = || -> Result<(String, f64, f64)> {
-            let line = lines.next().context("the load has failed")??;
+            let line = lines.next().context("the load generator failed")??;
             Ok((line, cluster.cpu_seconds()?, resident()?))
         };
         let heard = hear().and_then(|begin| Ok((begin, hear()?)));
         drop(child.stdin.take());
-        ensure!(child.wait()?.success(), "the load `{args}` has failed");
+        ensure!(child.wait()?.success(), "the workload `{args}` failed");
         let ((_, cpu_before, set_up_bytes), (line, cpu_after, end_bytes)) = heard?;
         let figures: Result<Vec<f64>, _> = line.split(' ').skip(1).map(str::parse).collect();
         let [count, seconds, p50_ms, p99_ms] = figures?[..] else {
-            bail!("the load has printed {line:?}");
+            bail!("unexpected output from the load generator: {line:?}");
         };
         Ok(Measured {
             count,
@@ -92,5 +93,5 @@ impl Stage<'_> {
 
 /// Says so if a figure is above its goal.
 pub fn above(what: &str, figure: f64, goal: f64) -> Option<String> {
-    (figure > goal).then(|| format!("{what} is {figure:.2}, not {goal:.2} at most"))
+    (figure > goal).then(|| format!("{what} is {figure:.2}; the goal is at most {goal:.2}"))
 }

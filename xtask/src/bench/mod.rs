@@ -1,8 +1,8 @@
-//! `cargo xtask bench`: Quorate against real etcd on this machine, in the same run, with etcd's own
-//! load tool, rounds interleaved so that a noisy minute hits both.
+//! `cargo xtask bench`: compares Quorate with etcd on this machine, using etcd's benchmark tool.
 //!
-//! Every acknowledged write is synced on a quorum on both sides; no option weakens that. CPU is
-//! the sum over the three members, from `/proc`, divided by the requests that succeeded.
+//! Rounds alternate between the two servers, so that background load affects both. Both sync every
+//! acknowledged write on a quorum. CPU time is read from `/proc`, summed over the three members and
+//! divided by the number of successful requests.
 
 mod backup;
 mod load;
@@ -20,28 +20,28 @@ use std::time::Duration;
 /// Options of the benchmark.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Rounds of each row; the table shows medians.
+    /// The number of rounds for each workload. The table shows medians.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Requests per round are multiplied by this (0.1 for a quick look).
+    /// Multiply the requests per round by this factor. Use 0.1 for a quick run.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
-    /// Only rows and trials whose name contains this.
+    /// Run only the workloads and trials whose name contains this text.
     #[arg(long, default_value = "")]
     only: String,
-    /// Also load a million keys and measure restart time and memory (some minutes).
+    /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also watchers, leases, a backup and a migration at scale (a quarter of an hour).
+    /// Also measure watchers, leases, a backup and a migration at scale (takes 15 minutes).
     #[arg(long)]
     trials: bool,
-    /// The first client port; some hundred ports from there on must be free.
+    /// The first client port. The next few hundred ports must be free.
     #[arg(long, default_value_t = 23790)]
     base_port: u16,
-    /// Fail unless every row meets its bound against etcd (CPU, p50, p99).
+    /// Fail unless every workload meets its goals for CPU, p50 and p99.
     #[arg(long)]
     check: bool,
-    /// Another `quorate`, measured beside the two: what an earlier commit has built.
+    /// Also measure this `quorate` binary, such as a build of an earlier commit.
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
 }
@@ -225,10 +225,10 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let _ = std::fs::remove_dir_all(&dir);
     for failure in &failures {
-        println!("short of the goal: {failure}");
+        println!("missed goal: {failure}");
     }
     if options.check && !failures.is_empty() {
-        bail!("{} rows fall short", failures.len());
+        bail!("{} goals were missed", failures.len());
     }
     Ok(())
 }
@@ -300,7 +300,7 @@ fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
             return Ok(slot);
         }
     }
-    bail!("no member leads")
+    bail!("the cluster has no leader")
 }
 
 /// What etcd's control tool says about one member.
@@ -357,7 +357,7 @@ fn shortfalls(row: &Row, theirs: &Sample, ours: &Sample) -> Vec<String> {
     let share = ours.cpu_us / theirs.cpu_us;
     if share > row.cpu_share_max {
         found.push(format!(
-            "{}: CPU is {share:.2} of etcd's, not {}",
+            "{}: CPU is {share:.2} of etcd's; the goal is {}",
             row.title(),
             row.cpu_share_max
         ));
@@ -368,7 +368,7 @@ fn shortfalls(row: &Row, theirs: &Sample, ours: &Sample) -> Vec<String> {
     ] {
         if ours > theirs {
             found.push(format!(
-                "{}: {what} is {ours:.2} ms, etcd's {theirs:.2} ms",
+                "{}: {what} is {ours:.2} ms; etcd has {theirs:.2} ms",
                 row.title()
             ));
         }
@@ -417,19 +417,19 @@ fn million(
     let per_key = resident.saturating_sub(empty) as f64 / f64::from(KEYS) - KEY_BYTES;
     println!(
         "a million keys: restart {seconds:.2} s; resident {} MiB after load, {} MiB after restart, \
-         {per_key:.0} bytes per key above the key",
+         {per_key:.0} bytes per key, excluding the key",
         loaded >> 20,
         resident >> 20
     );
     let mut found = Vec::new();
     if seconds > 3.0 {
         found.push(format!(
-            "restart with a million keys takes {seconds:.2} s, not 3"
+            "restart with a million keys takes {seconds:.2} s; the goal is 3 s"
         ));
     }
     if per_key > 250.0 {
         found.push(format!(
-            "a key costs {per_key:.0} bytes above itself, not 250"
+            "a key costs {per_key:.0} bytes of overhead; the goal is 250"
         ));
     }
     found.extend(delete_all(tools, &cluster)?);
@@ -484,18 +484,18 @@ fn delete_all(tools: &etcd::Tools, cluster: &Cluster) -> Result<Vec<String>> {
             .try_fold(0, |most, bytes| bytes.map(|bytes| most.max(bytes >> 20)))?;
     }
     println!(
-        "a million keys deleted at once: the slowest put beside it took {slowest_ms:.0} ms; after a \
-         compaction no member holds more than {resident} MiB"
+        "a million keys deleted at once: the slowest concurrent put took {slowest_ms:.0} ms; \
+         after a compaction no member holds more than {resident} MiB"
     );
     let mut found = Vec::new();
     if slowest_ms > PUT_MS_MAX {
         found.push(format!(
-            "a put waits {slowest_ms:.0} ms for a large delete, not {PUT_MS_MAX}"
+            "a put waits {slowest_ms:.0} ms for a large delete; the goal is {PUT_MS_MAX} ms"
         ));
     }
     if resident > RESIDENT_MIB_MAX {
         found.push(format!(
-            "{resident} MiB stay after a large delete, not {RESIDENT_MIB_MAX}"
+            "{resident} MiB stay resident after a large delete; the goal is {RESIDENT_MIB_MAX} MiB"
         ));
     }
     Ok(found)

@@ -1,17 +1,17 @@
-//! Watchers, leases and mixed transactions at scale, each on a new cluster of either server.
+//! Benchmarks watchers, leases and mixed transactions at scale. Each trial uses a new cluster.
 
 use super::load::{ETCD, Measured, QUORATE, Stage, Trial, above};
 use anyhow::Result;
 
 pub const ALL: &[Trial] = &[
-    ("watch: 100,000 watchers of a key each", many_keys),
+    ("watch: 100,000 watchers, one key each", many_keys),
     ("watch: 1,000 watchers of one key", one_key),
-    ("watch: the same on ten streams", ten_streams),
-    ("watch: those at the peak rate of writes", at_peak),
-    ("watch: one that reads nothing for a minute", stalled),
+    ("watch: 1,000 watchers on ten streams", ten_streams),
+    ("watch: ten streams at the peak write rate", at_peak),
+    ("watch: a watcher stalled for a minute", stalled),
     ("watch: a million events replayed", replay),
     ("lease: keep-alives of 256 clients", keep_alive),
-    ("lease: 200,000 end in the same second", expiry),
+    ("lease: 200,000 expire in the same second", expiry),
     ("txn: read, then compare and set", mixed),
 ];
 
@@ -43,7 +43,7 @@ fn at_peak(stage: &Stage) -> Result<Vec<String>> {
 fn watching(stage: &Stage, args: &str, watchers: f64) -> Result<Vec<String>> {
     let both = [measure(stage, ETCD, args)?, measure(stage, QUORATE, args)?];
     let bytes = |it: &Measured| it.setup_bytes / watchers;
-    Ok(compare(&both, Some(("bytes a watcher", &bytes))))
+    Ok(compare(&both, Some(("bytes per watcher", &bytes))))
 }
 
 /// Latency is that of another watcher, which reads.
@@ -76,9 +76,7 @@ fn expiry(stage: &Stage) -> Result<Vec<String>> {
     let Measured {
         seconds, p99_ms, ..
     } = stage.load(&stage.start(QUORATE)?, args)?;
-    println!(
-        "  all are revoked {seconds:.2} s after it began; p99 of puts meanwhile {p99_ms:.1} ms"
-    );
+    println!("  all leases were revoked in {seconds:.2} s; p99 of concurrent puts {p99_ms:.1} ms");
     let found = [
         above("the time in seconds", seconds, 5.0),
         above("p99 in ms", p99_ms, 100.0),
@@ -99,7 +97,7 @@ fn grown_mib(measured: &Measured) -> f64 {
 fn measure(stage: &Stage, which: u16, args: &str) -> Result<Measured> {
     let it = stage.load(&stage.start(which)?, args)?;
     println!(
-        "  {:<8} {:>9.0} a second  p50 {:>8.2} ms  p99 {:>8.2} ms  CPU {:>7.2} us each",
+        "  {:<8} {:>9.0} per second  p50 {:>8.2} ms  p99 {:>8.2} ms  CPU {:>7.2} us each",
         stage.servers[usize::from(which)].name,
         it.per_second(),
         it.p50_ms,

@@ -1,4 +1,4 @@
-//! The alerts of `deploy/alerts`: every one is tested, explained and explained once.
+//! Checks that every alert in `deploy/alerts` has a test and a runbook entry.
 
 use super::tools::Tools;
 use super::yaml;
@@ -90,24 +90,26 @@ pub fn every_alert_is_tested_and_explained() -> Result<Vec<Finding>> {
         let name = &alert.name;
         if !tests.contains(&format!("alertname=\"{name}\"")) {
             found.push(format!(
-                "{FOLDER}: {name} fires in no test of {FOLDER}/tests"
+                "{FOLDER}: add a test in which {name} fires to {FOLDER}/tests"
             ));
         }
         if !matches!(alert.severity.as_str(), "warning" | "critical") {
-            found.push(format!("{FOLDER}: {name}: severity is warning or critical"));
+            found.push(format!(
+                "{FOLDER}: {name}: severity must be warning or critical"
+            ));
         }
         match alert.runbook.strip_prefix("docs/runbook.md#") {
             Some(anchor) if entries.iter().any(|entry| entry == anchor) => {
                 used.push(anchor.to_owned());
             }
             _ => found.push(format!(
-                "{FOLDER}: {name}: `{}` is no entry (`### …`) of {RUNBOOK}",
+                "{FOLDER}: {name}: `{}` is not a `### …` heading in {RUNBOOK}",
                 alert.runbook
             )),
         }
     }
     for entry in entries.iter().filter(|entry| !used.contains(entry)) {
-        found.push(format!("{RUNBOOK}: no alert leads to `### {entry}`"));
+        found.push(format!("{RUNBOOK}: no alert links to `### {entry}`"));
     }
     Ok(found)
 }

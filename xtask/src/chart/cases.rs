@@ -1,4 +1,4 @@
-//! Values that the chart must refuse, and the word by which the refusal names them.
+//! Checks that the chart rejects invalid values, and that each error names the value.
 
 use super::chart;
 use super::tools::Tools;
@@ -60,14 +60,12 @@ pub fn refuses_bad_values(tools: &Tools) -> Result<()> {
     for (set, word) in BAD {
         let (accepted, text) = tools.try_helm(&["template", "x", &chart, "--set", set])?;
         if accepted {
-            bail!(
-                "the chart accepts `{set}`: close values.schema.json, or refuse it in a template"
-            );
+            bail!("the chart accepts `{set}`: reject it in values.schema.json or in a template");
         }
         if !text.contains(word) {
-            bail!("the refusal of `{set}` does not name `{word}`:\n{text}");
+            bail!("the error for `{set}` does not name `{word}`:\n{text}");
         }
     }
-    println!("chart: {} bad values are refused by name", BAD.len());
+    println!("chart: {} invalid values are rejected", BAD.len());
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The dashboards of `deploy/dashboards`: every panel is complete, every query names metrics that
-//! exist, and against a real Prometheus every query returns data.
+//! Checks the dashboards in `deploy/dashboards`. Every panel must be complete, and every query must
+//! use metrics that exist. It also collects the queries for the check against Prometheus.
 
 use super::alerts;
 use super::prometheus::Question;
@@ -264,7 +264,9 @@ pub fn panels_are_complete() -> Result<Vec<Finding>> {
         let shown = shell::shown(&path);
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         if dashboard["uid"] != *stem {
-            found.push(format!("{shown}: uid must be `{stem}`, so that links hold"));
+            found.push(format!(
+                "{shown}: uid must be `{stem}`, so that links keep working"
+            ));
         }
         let (mut ids, mut taken) = (Vec::new(), Vec::new());
         for panel in panels(&dashboard) {
@@ -355,6 +357,6 @@ pub fn parse(tools: &Tools) -> Result<()> {
     let checked = shell::output(&promtool, &["check", "rules", &file.to_string_lossy()]);
     std::fs::remove_file(&file)?;
     checked?;
-    println!("chart: {count} queries of panels are valid PromQL");
+    println!("chart: {count} panel queries are valid PromQL");
     Ok(())
 }

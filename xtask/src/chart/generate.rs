@@ -1,6 +1,8 @@
-//! What is derived from other files of the repository and committed: the CRD as a template of the
-//! chart, copies of dashboards and alerts inside the chart (helm reads no file outside of it), the
-//! table of values in the chart's README, and the list of metrics that dashboards and alerts use.
+//! Generates the chart's derived files, which are committed.
+//!
+//! These are the CRD template, the README with its table of values, the list of metrics in use, and
+//! copies of the dashboards and alerts. The copies exist because Helm cannot read files outside the
+//! chart.
 
 use super::{dashboards, render, values};
 use crate::tidy::Finding;
@@ -73,7 +75,7 @@ pub fn generated_files_are_current() -> Result<Vec<Finding>> {
     let copies = shell::files("charts/quorate-operator/files", "")?;
     for copy in copies.iter().map(|path| shell::shown(path)) {
         if !files.iter().any(|(path, _)| *path == copy) {
-            found.push(format!("{copy}: is a copy of nothing: delete it"));
+            found.push(format!("{copy}: its source no longer exists: delete it"));
         }
     }
     Ok(found)
@@ -104,7 +106,7 @@ fn crd_template() -> Result<String> {
     let metadata = "metadata:\n  name: kvclusters.quorate.dev\n";
     let (head, body) = crd
         .split_once(metadata)
-        .context("deploy/crds.yaml has no metadata of kvclusters.quorate.dev")?;
+        .context("deploy/crds.yaml has no metadata for kvclusters.quorate.dev")?;
     let head: String = head
         .lines()
         .filter(|line| !line.starts_with('#'))

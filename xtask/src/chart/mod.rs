@@ -1,9 +1,10 @@
-//! `cargo xtask chart`: everything a Kubernetes user installs and looks at, checked.
+//! `cargo xtask chart`: checks the Helm chart, the manifests, the dashboards and the alerts.
 //!
-//! Two halves. What needs nothing but the text of the repository is a tidy rule and runs in every
-//! test: generated copies, closed schema, names of metrics, anchors of the runbook. What needs
-//! helm, helm-unittest, kubectl and promtool runs here, in about ten seconds once the tools exist.
-//! Must not know: how the operator or a node is built; it reads their text and their manifests.
+//! Checks that only read the repository are tidy rules, so they run with every `cargo test`. They
+//! cover generated files, the values schema, metric names and runbook anchors. This command runs
+//! the checks that need helm, helm-unittest, kubectl or promtool.
+//!
+//! The module does not link the operator or the node. It reads their source files and manifests.
 
 mod alerts;
 mod cases;
@@ -35,23 +36,22 @@ pub use values::{schema_is_closed, values_are_described};
 /// Options of `cargo xtask chart`.
 #[derive(Args)]
 pub struct Options {
-    /// Write what is generated and rendered instead of comparing it.
+    /// Write the generated and rendered files instead of comparing them.
     #[arg(long)]
     fix: bool,
-    /// Also scrape three members on loopback with a real Prometheus, and ask every query about
-    /// members.
+    /// Also scrape three members on loopback with Prometheus, and run every query about members.
     #[arg(long)]
     scrape: bool,
-    /// Also scrape an operator and its cluster on the Kubernetes test cluster, and ask every query.
+    /// Also scrape an operator and its cluster on the Kubernetes test cluster, and run every query.
     #[arg(long)]
     live: bool,
-    /// With `--live`: use this run, instead of starting one.
+    /// With `--live`: use this running test cluster instead of starting one.
     #[arg(long, requires = "live")]
     on: Option<String>,
-    /// With `--live`: how the image's program is compiled.
+    /// With `--live`: the build profile of the image's binary.
     #[arg(long, value_parser = ["release", "tests"], default_value = "release")]
     profile: String,
-    /// A part of `--live`: the half that runs in the network of the test cluster.
+    /// Run the part of `--live` that needs the test cluster's network.
     #[arg(long, hide = true)]
     inside: bool,
 }

@@ -1,8 +1,6 @@
-//! A real Prometheus for as long as a check lasts, and the questions that are asked of it.
+//! Runs a Prometheus server for the duration of a check, and sends queries to it.
 //!
-//! What counts as an answer is a number: a series whose value is not one is a panel that stays
-//! blank.
-//! Must not know: what it scrapes.
+//! A query succeeds only if it returns a number. A series whose value is NaN leaves a panel blank.
 
 use super::tools::Tools;
 use anyhow::{Context, Result, bail};
@@ -80,7 +78,7 @@ impl Prometheus {
             if let Some(status) = self.child.try_wait()? {
                 let log = std::fs::read_to_string(self.dir.join("prometheus.log"));
                 bail!(
-                    "prometheus ended with {status}:\n{}",
+                    "Prometheus exited with {status}:\n{}",
                     log.unwrap_or_default()
                 );
             }

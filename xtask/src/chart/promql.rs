@@ -1,5 +1,7 @@
-//! Which series a PromQL expression reads. Not a parser: it knows just enough of the language to
-//! tell metric names from functions, operators, labels and strings.
+//! Finds the series that a PromQL expression reads.
+//!
+//! This is not a full parser. It only distinguishes metric names from functions, operators, labels
+//! and strings.
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,8 @@
-//! Manifests for people who do not use helm, rendered from the chart: `deploy/install.yaml` and the
-//! folders of `deploy/kustomize`.
+//! Renders `deploy/install.yaml` and `deploy/kustomize` from the chart, for users without Helm.
 //!
-//! Rendering needs helm. So that every test run can tell whether what is committed is current, each
-//! rendered file carries the digest of the parts of the chart that it came from. The CRD is not
-//! rendered: `install.yaml` takes it from `deploy/crds.yaml`, so a change of the Rust types needs
-//! no helm.
+//! Rendering needs Helm. Each rendered file contains a digest of its inputs, including this file,
+//! so that a tidy rule can detect a stale file without Helm. The CRD is copied from
+//! `deploy/crds.yaml`, so a change to the Rust types does not need Helm either.
 
 use super::tools::Tools;
 use super::{chart, settle};
@@ -27,7 +25,7 @@ kind: Namespace
 metadata:
   name: quorate-system
   labels:
-    # The operator keeps to the strictest profile.
+    # The operator meets the strictest Pod Security Standard.
     pod-security.kubernetes.io/enforce: restricted
 ";
 
@@ -52,7 +50,7 @@ const RENDERED: &[Rendered] = &[
     },
     Rendered {
         path: "deploy/kustomize/namespaced/operator.yaml",
-        about: "The operator for the KvClusters of its own namespace, with Roles instead of ClusterRoles.",
+        about: "The operator for its own namespace only, with Roles instead of ClusterRoles.",
         set: "crds.enabled=false,watchNamespaces={quorate-system},rbac.clusterReads=false,\
               rbac.aggregate=false,policies.warnings=false",
         only: &[],
@@ -60,7 +58,7 @@ const RENDERED: &[Rendered] = &[
     },
     Rendered {
         path: "deploy/kustomize/monitoring/monitoring.yaml",
-        about: "Scraping and alerts, for the Prometheus operator.",
+        about: "Scrape targets and alerts for the Prometheus Operator.",
         set: "metrics.serviceMonitor.enabled=true,metrics.podMonitor.enabled=true,\
               metrics.prometheusRule.enabled=true",
         only: &[
@@ -72,7 +70,7 @@ const RENDERED: &[Rendered] = &[
     },
     Rendered {
         path: "deploy/kustomize/network-policy/network-policy.yaml",
-        about: "What the operator may reach and who may reach it.",
+        about: "The NetworkPolicy for traffic to and from the operator.",
         set: "networkPolicy.enabled=true",
         only: &["templates/networkpolicy.yaml"],
         namespace: false,
@@ -113,10 +111,7 @@ pub fn rendered_manifests_are_current() -> Result<Vec<Finding>> {
     for file in RENDERED {
         let text = std::fs::read_to_string(shell::root().join(file.path)).unwrap_or_default();
         if !text.lines().nth(1).unwrap_or_default().contains(&mark) {
-            found.push(format!(
-                "{}: was rendered from another chart: run `{FIX}`",
-                file.path
-            ));
+            found.push(format!("{}: is out of date: run `{FIX}`", file.path));
         }
     }
     if let Err(error) = settle(INSTALL, &install()?, false, "cargo xtask fix") {
@@ -135,7 +130,7 @@ pub fn install() -> Result<String> {
         lines.map(|line| format!("{line}\n")).collect()
     };
     Ok(format!(
-        "# The KvCluster definition and the operator for all namespaces:\n\
+        "# The KvCluster CRD and the operator for all namespaces:\n\
          #   kubectl apply --server-side -f deploy/install.yaml\n\
          # Generated from deploy/crds.yaml and the chart by `cargo xtask fix`. Do not edit.\n\
          {}---\n{}",
@@ -153,7 +148,7 @@ pub fn run(tools: &Tools, fix: bool) -> Result<()> {
     settle(INSTALL, &install()?, fix, FIX)?;
     let folders = shell::files("deploy", "kustomization.yaml")?;
     for path in &folders {
-        let folder = path.parent().context("a file lies in a folder")?;
+        let folder = path.parent().context("a file has a directory")?;
         let output = Command::new(&tools.kubectl)
             .arg("kustomize")
             .arg(folder)

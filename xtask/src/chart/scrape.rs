@@ -1,9 +1,9 @@
-//! A real Prometheus scrapes a real cluster, and every query of dashboards and alerts is asked of
-//! it: one that returns nothing is a panel that stays empty.
+//! Scrapes a running cluster with Prometheus, and checks that every dashboard and alert query
+//! returns data.
 //!
-//! `local` starts three members on loopback and needs nothing else. `live` does it where users do:
-//! with an operator and a cluster on the Kubernetes test cluster, in whose network this program
-//! starts itself again, as `inside`. Must not know: what the queries say.
+//! `local` starts three members on loopback. `live` starts an operator and a cluster on the
+//! Kubernetes test cluster. To reach them, it runs xtask again in that cluster's network, which
+//! calls `inside`.
 
 use super::dashboards::{questions, reporter};
 use super::prometheus::{Prometheus, report};
@@ -190,7 +190,7 @@ impl Drop for LiveCluster {
         let deleted = kubectl(&delete);
         let namespace = ["delete", "namespace", NAMESPACE, "--wait=false"];
         if let Err(error) = deleted.and(kubectl(&namespace)) {
-            eprintln!("chart: the live cluster is left on the test cluster: {error:#}");
+            eprintln!("chart: cannot delete the KvCluster from the test cluster: {error:#}");
         }
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -207,6 +207,6 @@ fn pods(port: u16) -> Result<Vec<(String, String)>> {
     let pods: Vec<_> = pods
         .map(|(name, address)| (name.to_owned(), format!("{address}:{port}")))
         .collect();
-    ensure!(pods.len() == 3, "three members, not {pods:?}");
+    ensure!(pods.len() == 3, "expected three members, found {pods:?}");
     Ok(pods)
 }

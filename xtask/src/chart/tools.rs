@@ -1,7 +1,7 @@
-//! The programs of other projects that the checks run: helm, helm-unittest, promtool, prometheus.
+//! Finds the third-party tools of the chart checks: helm, helm-unittest, kubectl and Prometheus.
 //!
 //! Each comes from the cache or the PATH. A missing one is installed once: helm and kubectl from
-//! conda-forge if possible, Go programs from their modules, and Prometheus from Debian's package.
+//! conda-forge if possible, Go tools from their modules, and Prometheus from Debian's package.
 
 use anyhow::{Context, Result, bail};
 use quorate_support::{conda, go, packages, shell};
@@ -133,11 +133,11 @@ fn build(cache: &Path, name: &str, module: &str, version: &str, package: &str) -
     println!("{what}");
     let wanted = format!("{module}@v{version}");
     let listing = go::run(&shell::root(), &["mod", "download", "-json", &wanted])?;
-    let listing: serde_json::Value =
-        serde_json::from_str(&listing).with_context(|| format!("what go says about {wanted}"))?;
+    let listing: serde_json::Value = serde_json::from_str(&listing)
+        .with_context(|| format!("cannot parse the output of go for {wanted}"))?;
     let folder = listing["Dir"]
         .as_str()
-        .with_context(|| format!("go did not say where {wanted} is"))?;
+        .with_context(|| format!("go did not report the directory of {wanted}"))?;
     let target = cache.join("bin").join(name);
     let output = target.to_string_lossy();
     let args = [
@@ -167,7 +167,7 @@ fn unpack_prometheus(cache: &Path) -> Result<(PathBuf, PathBuf)> {
         .context("cannot start sh")?;
     if !status.success() {
         bail!(
-            "promtool is missing and could not be taken from Debian's package `prometheus`: \
+            "promtool is missing and could not be extracted from Debian's package `prometheus`: \
              put prometheus and promtool on the PATH"
         );
     }

@@ -1,7 +1,7 @@
-//! values.yaml, its schema and the README of the chart say the same.
+//! Keeps `values.yaml`, its schema and the chart's README consistent.
 //!
-//! A value is described by the comment right above its key. A key without a comment groups those
-//! below it. The schema is closed: a mistyped value is refused and not ignored.
+//! The comment directly above a key describes that value. A key without a comment only groups other
+//! keys. The schema must reject unknown keys, so that a typo is not silently ignored.
 
 use super::{chart, yaml};
 use crate::tidy::Finding;
@@ -80,7 +80,7 @@ pub fn values_are_described() -> Result<Vec<Finding>> {
         let name = value.path.join(".");
         if at(&values, &value.path).is_none() {
             found.push(format!(
-                "values.yaml: `{name}` was not read as YAML reads it"
+                "values.yaml: cannot match `{name}` with a parsed YAML key"
             ));
         }
         if schema_of(&schema, &value.path).is_none() {
@@ -135,7 +135,8 @@ fn open_objects(node: &Value, path: &mut String, found: &mut Vec<Finding>) {
         // Helm itself hands `global` to charts inside charts.
         if node["type"] == "object" && !closed && path != "#/properties/global" {
             found.push(format!(
-                "values.schema.json: {path} is open: add `\"additionalProperties\": false`"
+                "values.schema.json: {path} accepts unknown keys: add \
+                 `\"additionalProperties\": false`"
             ));
         }
         for (key, inner) in map {
@@ -174,30 +175,30 @@ const INTRODUCTION: &str = "\
 <!-- Generated from values.yaml by `cargo xtask fix`. Do not edit. -->
 # quorate-operator
 
-Installs the operator that keeps every `KvCluster` quorate: a replicated, durable key-value store that speaks the etcd v3
-API. Needs Kubernetes 1.33 or newer and helm 3.14 or newer.
+This chart installs the Quorate operator, which manages `KvCluster` resources. Quorate is a replicated key-value store that
+serves the etcd v3 API. The chart requires Kubernetes 1.33 or later and Helm 3.14 or later.
 
-```
+```sh
 helm install quorate charts/quorate-operator -n quorate-system --create-namespace
 kubectl apply -f deploy/examples/kubernetes.yaml
 kubectl wait --for=condition=Ready kvc/example --timeout=5m
 ```
 
-- **Upgrades** take the CustomResourceDefinition along, because it is a template. Members are not restarted by a new operator.
-- **Uninstalling** stops the operator and nothing else: the definition, every KvCluster, all members and all data stay
-  (`crds.keep`). The next installation manages them; under another release name or in another namespace it takes
+- **Upgrades.** The CRD is a template, so `helm upgrade` updates it. Upgrading the operator does not restart members.
+- **Uninstalling.** `helm uninstall` stops the operator. The CRD, every KvCluster, its members and its data remain (`crds.keep`),
+  and the next installation manages them. To reinstall with another release name or namespace, use
   `helm install --take-ownership`.
-- **Permissions** are listed one by one in `templates/_helpers.tpl`; there is no wildcard. With `watchNamespaces` there is a Role
-  for each namespace and, except for `rbac.clusterReads`, nothing cluster-wide.
-- **Pod Security**: the operator runs in a namespace that enforces `restricted`.
+- **Permissions.** `templates/_helpers.tpl` lists each permission, without wildcards. With `watchNamespaces`, the chart creates
+  a Role in each namespace, and the operator's only cluster-wide permissions are those of `rbac.clusterReads`.
+- **Pod Security.** The operator can run in a namespace that enforces the `restricted` standard.
 
-How to operate clusters is in `docs/operate.md`; what to do when an alert fires, in `docs/runbook.md`.
+See `docs/install.md` for installation, `docs/production.md` for a production checklist, and `docs/runbook.md` for the alerts.
 
 ## Values
 
-An unknown value is refused: `values.schema.json` is closed.
+The chart rejects values that are not listed here.
 
-| Value | Type | Default | Meaning |
+| Value | Type | Default | Description |
 |---|---|---|---|
 ";
 

@@ -1,4 +1,4 @@
-//! Every command of etcdctl, and each of its flags, stands in a script or has a reason not to.
+//! Checks that every etcdctl command and flag appears in a script, or is exempt with a reason.
 
 use super::script::{self, Step};
 use anyhow::{Result, ensure};
@@ -8,11 +8,11 @@ use std::path::Path;
 /// What is not compared, by how it begins.
 #[rustfmt::skip]
 const LEFT_OUT: &[(&str, &str)] = &[
-    ("check", "a minute of load and a verdict on speed or memory: see `cargo xtask bench`"),
-    ("completion", "asks no server"),
-    ("help", "asks no server"),
-    ("options", "asks no server"),
-    ("version", "asks no server"),
+    ("check", "it is a load test; see `cargo xtask bench`"),
+    ("completion", "does not contact a server"),
+    ("help", "does not contact a server"),
+    ("options", "does not contact a server"),
+    ("version", "does not contact a server"),
     ("make-mirror --dest-cacert", "these clusters have no TLS"),
     ("make-mirror --dest-cert", "these clusters have no TLS"),
     ("make-mirror --dest-key", "these clusters have no TLS"),
@@ -39,9 +39,9 @@ pub fn check(etcdctl: &Path) -> Result<()> {
     let all = uses.len();
     uses.retain(|used| !is_left_out(used));
     let (compared, missing): (Vec<_>, Vec<_>) = uses.iter().partition(is_in_a_script);
-    ensure!(missing.is_empty(), "no script has {missing:?}");
+    ensure!(missing.is_empty(), "no script covers {missing:?}");
     let compared = compared.len();
-    println!("compat: scripts have {compared} of etcdctl's {all} commands and flags");
+    println!("compat: scripts cover {compared} of etcdctl's {all} commands and flags");
     Ok(())
 }
 

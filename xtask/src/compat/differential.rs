@@ -1,6 +1,9 @@
-//! `cargo xtask differential`: the same generated requests to etcd and to Quorate, by the JSON
-//! gateway. Answers, revisions, codes and texts must be equal, and so must the events of a watch of
-//! all keys. Auth is on for half of them, and they come from root, from users, and from nobody.
+//! `cargo xtask differential`: sends the same generated requests to etcd and to Quorate, through
+//! the JSON gateway.
+//!
+//! Responses, revisions, status codes and error texts must be equal, and so must the events of a
+//! watch on all keys. Auth is enabled for half of the requests. Those come from root, from other
+//! users and from unauthenticated clients.
 
 use super::gateway::Gateway;
 use super::generated::{Generator, USERS};
@@ -24,10 +27,10 @@ const ROUND: usize = 500;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many requests.
+    /// The number of requests.
     #[arg(long, default_value_t = 4000)]
     pub requests: usize,
-    /// From which they are drawn.
+    /// The seed from which the requests are generated.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 }
@@ -62,12 +65,12 @@ pub fn run(options: &Options) -> Result<()> {
         .count();
     let Options { requests, seed } = options;
     println!(
-        "differential: {requests} requests, {refused} of them refused; {} differences from etcd {}",
+        "differential: {requests} requests, {refused} rejected; {} differences from etcd {}",
         different.len(),
         etcd::VERSION
     );
     if theirs != ours {
-        bail!("again: cargo xtask differential --seed {seed} --requests {requests}");
+        bail!("to repeat: cargo xtask differential --seed {seed} --requests {requests}");
     }
     Ok(())
 }
@@ -141,7 +144,7 @@ fn play(endpoint: String, options: &Options) -> Result<Vec<(String, String)>> {
         session.ask(who, path, &body)?;
         while generator.revision < session.revision {
             generator.revision += 1;
-            let events = masked("", all.message()?.context("the watch has ended")?);
+            let events = masked("", all.message()?.context("the watch stream closed")?);
             session.record.push((
                 format!("events of {}", generator.revision),
                 format!("200 {events}"),

@@ -1,4 +1,4 @@
-//! A client of the JSON gateway. A response is a stream of JSON messages, one on each line.
+//! A client for the JSON gateway. A response is a stream of JSON messages, one on each line.
 
 use anyhow::Result;
 use quorate_support::http;

@@ -1,5 +1,7 @@
-//! Draws requests to etcd's JSON gateway from a seed. Keys, leases, users and roles are few, so
-//! that requests meet what others have left; some of every kind are wrong.
+//! Generates requests for etcd's JSON gateway from a seed.
+//!
+//! It uses few keys, leases, users and roles, so that requests interact. Some requests of every
+//! kind are invalid.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

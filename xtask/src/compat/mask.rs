@@ -1,9 +1,9 @@
-//! What may differ between two runs, and only that, is taken out of what etcdctl printed.
+//! Masks the parts of etcdctl's output that may differ between two runs.
 //!
-//! Terms, Raft indexes, database sizes and durations become `*`. A hash becomes its place among the
-//! hashes of the same answer, so that it still shows who agrees with whom. The ID of a member that
-//! was added while running, which etcd derives from the clock, becomes `<added N>`; as it also
-//! decides the order of lists, lines with it are compared in sorted order.
+//! Terms, Raft indexes, database sizes and durations become `*`. A hash is replaced by its position
+//! among the hashes in the same response, which still shows which members agree. etcd derives the
+//! ID of a member that is added at runtime from the clock, so that ID becomes `<added N>`. Lines
+//! that contain it are sorted, because the ID also determines the order of lists.
 
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
-//! `cargo xtask compat`: unchanged etcdctl against real etcd and against Quorate, the same script,
-//! the same ports, every byte of output and the exit code compared.
+//! `cargo xtask compat`: runs the same etcdctl scripts against etcd and against Quorate, on the
+//! same ports, and compares the output and exit codes byte for byte.
 //!
-//! The scripts are `xtask/compat/*.txt`; `script` documents how they are written, `mask` what may
-//! differ. `QUORATE_BIN` names a binary to compare instead of building one.
+//! The scripts are `xtask/compat/*.txt`. The module `script` documents their syntax, and `mask`
+//! lists the allowed differences. Set `QUORATE_BIN` to compare an existing binary.
 
 mod coverage;
 pub mod differential;
@@ -65,7 +65,7 @@ pub fn run(filter: &str) -> Result<()> {
     let version = etcd::VERSION;
     println!("compat: {commands} commands, {different} differences from etcd {version}");
     if different > 0 {
-        bail!("{different} commands print something else than etcd does");
+        bail!("{different} commands have different output on etcd and Quorate");
     }
     if commands == 0 {
         bail!("no script in xtask/compat has {filter:?} in its name");
@@ -127,7 +127,8 @@ fn play(server: &Server, etcdctl: &Path, script: &[Step], dir: &Path) -> Result<
         }
     }
     bail!(
-        "{PLAYS_MAX} times not at `@young` within {YOUNG:?} of the start: the machine is too busy"
+        "the script did not reach `@young` within {YOUNG:?} in {PLAYS_MAX} attempts: the \
+         machine is too busy"
     )
 }
 

@@ -1,5 +1,5 @@
-//! Moving in from a real etcd: by `quorate migrate` while it is written, and by its snapshot.
-//! Afterwards etcdctl must read the same from both.
+//! Tests both ways to migrate from etcd: `quorate migrate` under writes, and restoring an etcd
+//! snapshot. Afterward, etcdctl must read the same data from both clusters.
 
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{Cluster, Server};
@@ -142,7 +142,7 @@ fn follow(command: &mut Command, last: &str, write: impl Fn() -> Result<()>) -> 
         let heard = lines.any(|line| line.is_ok_and(|line| line.starts_with(start)));
         heard
             .then_some(())
-            .with_context(|| format!("the migration has ended before {start:?}"))
+            .with_context(|| format!("the migration exited before it printed {start:?}"))
     };
     let followed = hear("copied")
         .and_then(|()| write())

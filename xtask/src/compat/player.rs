@@ -1,4 +1,4 @@
-//! Calls etcdctl on one cluster and gives what it printed, with what may differ masked.
+//! Runs etcdctl against one cluster and returns its masked output.
 
 use super::mask::{self, Added};
 use super::rest;
@@ -190,7 +190,7 @@ impl Player {
             let why = disquiet(&members).or_else(|| self.disquiet(&members));
             let Some(why) = why else { return Ok(()) };
             if Instant::now() > deadline {
-                bail!("the cluster did not come to rest within {REST_TIMEOUT:?}: {why}");
+                bail!("the cluster did not settle within {REST_TIMEOUT:?}: {why}");
             }
             std::thread::sleep(LOOK_INTERVAL);
         }
@@ -302,7 +302,7 @@ fn first_lines(mut child: Child, count: usize) -> Result<String> {
     match lines {
         Ok(lines) if lines.len() == count => Ok(lines.iter().map(|it| mask::output(it)).collect()),
         lines => bail!(
-            "not {count} lines but {lines:?}: {}",
+            "expected {count} lines, got {lines:?}: {}",
             String::from_utf8_lossy(&errors)
         ),
     }

@@ -1,12 +1,9 @@
-//! When a cluster is at rest: nothing that a script compares is still changing by itself.
+//! Decides whether a cluster has settled, so that its state can be compared.
 //!
-//! A cluster that has just started, lost a member or moved its leadership goes on settling for a
-//! while: members learn of the leader and apply the last entries one after the other, and real etcd
-//! raises its storage version from 3.5.0 only when a timer of five seconds finds that every member
-//! could. None of that can be compared at a moment of chance, and masking it would hide what is to
-//! be compared, so the player waits until it is over.
-//!
-//! Must not know: how members are asked.
+//! After a start, a member failure or a leadership transfer, members learn about the leader and
+//! apply the last entries at different times. etcd also raises its storage version from 3.5.0 on a
+//! five-second timer. Masking these values would hide real differences, so the script runner waits
+//! until they are stable.
 
 use super::player::Member;
 use quorate_support::etcd;
@@ -30,13 +27,13 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
     let asked = asked(members, dead);
     let statuses: Vec<Status<'_>> = statuses.iter().map(status).collect();
     let Some(first) = statuses.first() else {
-        return Some("no member answers".to_owned());
+        return Some("no member responds".to_owned());
     };
     let missing = asked
         .iter()
         .find(|asked| statuses.iter().all(|status| status.endpoint != **asked));
     if let Some(missing) = missing {
-        return Some(format!("{missing} does not answer"));
+        return Some(format!("{missing} does not respond"));
     }
     let wanted = storage_version();
     let behind = |status: &&Status<'_>| status.storage_version != wanted;
@@ -53,14 +50,14 @@ pub fn disquiet(members: &[Member], dead: &BTreeSet<String>, statuses: &[Value])
         let believer = statuses.iter().find(|status| status.leader != 0)?;
         let (endpoint, leader) = (believer.endpoint, believer.leader);
         return Some(format!(
-            "{endpoint} still takes {leader:x} for the leader, without a quorum"
+            "{endpoint} still reports {leader:x} as the leader, without a quorum"
         ));
     }
     let other = |status: &&Status<'_>| {
         (status.leader, status.term, status.applied) != (first.leader, first.term, first.applied)
     };
     if first.leader == 0 {
-        return Some(format!("{} knows no leader", first.endpoint));
+        return Some(format!("{} has no leader", first.endpoint));
     }
     let leader = format!("{:x}", first.leader);
     if members
@@ -167,14 +164,14 @@ mod tests {
         assert_eq!(
             reasons,
             [
-                "h:2 does not answer",
+                "h:2 does not respond",
                 "h:2 has storage version \"3.5.0\" and not yet \"3.7.0\"",
                 "h:0 has applied 9 and follows 1 in term 2 and h:2 has applied 9 and follows 0 in term 2",
                 "h:0 has applied 9 and follows 1 in term 2 and h:2 has applied 8 and follows 1 in term 2",
-                "h:0 knows no leader",
-                "h:0 still takes 1 for the leader, without a quorum",
+                "h:0 has no leader",
+                "h:0 still reports 1 as the leader, without a quorum",
                 "h:0 still follows a dead leader",
-                "no member answers",
+                "no member responds",
             ]
         );
     }

@@ -1,20 +1,24 @@
-//! How a script of commands is written, and its parser.
+//! Parses the etcdctl scripts.
 //!
-//! A line is a command line for etcdctl. Words are split at spaces; `'…'` keeps them together and
-//! understands `\n`, `\t`, `\\`, `\xNN`. A line that starts with `<` is a line of standard input
-//! for the command before it; `<'…'` gives bytes without a line end, and `<*N x` gives N times x.
-//! `#` begins a comment.
+//! Each line is an etcdctl command line, and `#` starts a comment. Words are split at spaces.
+//! Single quotes keep spaces and support the escapes `\n`, `\t`, `\\` and `\xNN`. Commands are sent
+//! to the first member by default.
 //!
-//! Commands go to the first member; after `@endpoint N` to member N, after `@all` to all of them.
-//! `@start` starts the fourth member, which must have been added, `@kill N` kills a member, and
-//! `@settle` lets connections grow old enough for changes of the membership; `@young` says that
-//! everything before it must have run while they were not: on a machine too slow for that the
-//! script is played again. `{m1}` is a member's ID, `{m1-endpoint}` its address; so are `leader`,
-//! `follower` and `new` (added, not started).
-//! `~` before a command masks every ID in its output: for answers that tell who leads.
-//! `&N` before a command that does not end by itself kills it after N lines of output; after `&0`
-//! it runs beside the rest of the script. `{lease}` is the lease granted last, and `{file}` a file
-//! to write.
+//! | Syntax | Meaning |
+//! |---|---|
+//! | `<TEXT` | A line of standard input for the previous command |
+//! | `<'…'`, `<*N x` | Input without a newline: these bytes, or N times x |
+//! | `@endpoint N`, `@all` | Sends the following commands to member N, or to all members |
+//! | `@start` | Starts the fourth member, which must have been added |
+//! | `@kill N` | Kills a member |
+//! | `@settle` | Waits until connections are old enough for membership changes |
+//! | `@young` | Restarts the script if connections are already that old |
+//! | `~COMMAND` | Masks every ID in the output, for responses that reveal the leader |
+//! | `&N COMMAND` | Kills the command after N lines of output; `&0` runs it in the background |
+//! | `{m1}`, `{m1-endpoint}` | A member's ID and address |
+//! | `{leader}`, `{follower}`, `{new}` | Members by role; `new` is added but not started |
+//! | `{lease}` | The most recently granted lease |
+//! | `{file}` | A path that the command can write to |
 
 use anyhow::{Context, Result, bail};
 use std::ffi::OsString;
@@ -143,7 +147,7 @@ pub fn words(line: &str) -> Result<Vec<OsString>> {
         }
     }
     if quoted {
-        bail!("a quotation without an end");
+        bail!("the closing quote is missing");
     }
     if open {
         words.push(OsString::from_vec(word));

@@ -69,7 +69,7 @@ pub fn run(
     let manual = shell::read(&shell::root().join(MANUAL))?;
     let (_, exceptions) = manual
         .split_once("## Rejected at startup")
-        .context("no exceptions")?;
+        .context("the manual has no section `Rejected at startup`")?;
     let exceptions = exceptions.split("\n## Behavior").next().unwrap_or_default();
     let bench = Bench {
         etcdctl,

@@ -56,7 +56,7 @@ fn up_once(source: &str, program: &Path) -> Result<()> {
     let output = output.with_context(|| format!("cannot start the binary from {source}"))?;
     ensure!(
         output.status.success(),
-        "the binary from {source} has failed: {output:?}"
+        "the binary from {source} failed: {output:?}"
     );
     println!("dist: `quorate up --once` succeeds with the binary from {source}");
     Ok(())

@@ -1,5 +1,5 @@
-//! The parts of the surface that files of a source tree declare. Tests keep the generated ones,
-//! such as the CRD and the lists of metrics, equal to the code.
+//! Collects the parts of the public surface that are declared in source files. Tests keep the
+//! generated files, such as the CRD and the metric lists, equal to the code.
 
 use super::Entries;
 use anyhow::Result;

@@ -1,4 +1,4 @@
-//! The fields of the JSON that commands and plain HTTP routes return, from a running cluster.
+//! Collects the JSON fields that commands and plain HTTP routes return, from a running cluster.
 
 use super::Entries;
 use crate::client::Client;

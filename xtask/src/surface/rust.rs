@@ -1,8 +1,8 @@
-//! The Rust API of `quorate-node` and `quorate-api`, from rustdoc's JSON output.
+//! Collects the Rust API of `quorate-node` and `quorate-api` from rustdoc's JSON output.
 //!
 //! Unlike `cargo-semver-checks`, it follows re-exports into our other crates and compares types. A
 //! type that has no public path, such as the result of a method, contributes its methods and fields
-//! under its bare name. The protos stand for the generated code.
+//! under its bare name. Generated code is skipped, because the proto files cover it.
 
 use super::Entries;
 use anyhow::{Context, Result, ensure};
@@ -90,7 +90,7 @@ fn document(tree: &Path, target: &Path) -> Result<BTreeMap<String, Value>> {
         )
         .status()
         .context("cannot start cargo")?;
-    ensure!(status.success(), "rustdoc has failed");
+    ensure!(status.success(), "rustdoc failed");
     let read = |package: &&str| {
         let name = package.replace('-', "_");
         let text = shell::read(&target.join(format!("doc/{name}.json")))?;

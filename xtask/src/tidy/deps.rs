@@ -1,4 +1,4 @@
-//! Which crate and which module may use which: the architecture as data.
+//! Lists the allowed dependencies between crates and between modules, and enforces them.
 
 use super::Finding;
 use anyhow::{Context, Result};
@@ -93,7 +93,7 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
             "Instant",
             "SystemTime",
         ],
-        "service is etcd's semantics without a wire: encode in server; time comes from env::Clock",
+        "service is independent of the protocol: encode in server, and use env::Clock",
     ),
     (
         "node/member/src/core",
@@ -145,12 +145,12 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
             "std::time::Instant",
             "SystemTime",
         ],
-        "plan is pure: read the value in observe and pass it",
+        "plan does no I/O: read the value in observe and pass it in",
     ),
     (
         "operator/src/platform/kubernetes/observe.rs",
         &[".create(", ".patch(", ".replace", ".delete(", "merge("],
-        "observe only reads: an effect is a step of the plan, in apply.rs",
+        "observe only reads: add a plan step and execute it in apply.rs",
     ),
     (
         "cli/src/commands",
@@ -261,7 +261,7 @@ pub fn crates_follow_the_table() -> Result<Vec<Finding>> {
             if internal && dependency["kind"].is_null() && !allowed.contains(&to) {
                 found.push(format!(
                     "{from} must not depend on {to}: move the shared type down, or change MAY_USE \
-                     in xtask/src/tidy/deps.rs and say why in ARCHITECTURE.md"
+                     in xtask/src/tidy/deps.rs and explain it in ARCHITECTURE.md"
                 ));
             }
         }
@@ -330,13 +330,13 @@ pub fn operator_has_no_circle() -> Result<Vec<Finding>> {
         }
         let Some(at) = OPERATOR.iter().position(|name| *name == module) else {
             found.push(format!(
-                "{shown}: give `{module}` a place in OPERATOR in xtask/src/tidy/deps.rs"
+                "{shown}: add `{module}` to OPERATOR in xtask/src/tidy/deps.rs"
             ));
             continue;
         };
         let above = OPERATOR[at + 1..].iter();
         let above: Vec<String> = above.map(|name| format!("crate::{name}::")).collect();
-        let way_out = format!("{module} lies below it: move the shared type down");
+        let way_out = format!("{module} is in a lower layer: move the shared type down");
         found.extend(named(&path, &above, &way_out)?);
     }
     Ok(found)
@@ -361,7 +361,9 @@ pub fn lock_is_small() -> Result<Vec<Finding>> {
         .count();
     Ok((count > LOCKED_PACKAGES_MAX)
         .then(|| {
-            format!("Cargo.lock holds {count} third-party packages, more than {LOCKED_PACKAGES_MAX}: drop one")
+            format!(
+                "Cargo.lock has {count} third-party packages; the limit is {LOCKED_PACKAGES_MAX}"
+            )
         })
         .into_iter()
         .collect())

@@ -1,5 +1,5 @@
-//! The numbers of `docs/scenarios.md`: whoever meets one in the sources can look it up, and every
-//! scenario of the core has a test or script that carries its number.
+//! Checks the identifiers in `docs/scenarios.md`. Every identifier in the sources must be listed
+//! there, and every Raft scenario must have a test or script that is named after it.
 
 use super::Finding;
 use anyhow::Result;

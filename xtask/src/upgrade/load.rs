@@ -1,4 +1,4 @@
-//! The clients that run during an upgrade, and the checks of what they have seen.
+//! Runs clients during an upgrade, and checks their writes, watch events and lease.
 
 use crate::compat::gateway::Gateway;
 use anyhow::{Context, Result, bail, ensure};
@@ -100,7 +100,7 @@ impl Load {
             );
             ensure!(
                 watched.get(revision) == Some(key),
-                "the watch has missed revision {revision}"
+                "the watch missed revision {revision}"
             );
         }
         Ok(())

@@ -62,7 +62,7 @@ pub fn run() -> Result<()> {
     check_old_binary_is_rejected(&mut cluster, &old, &new.program)?;
     load.compare_hashes()?;
     println!(
-        "upgrade: from {} and back: {} writes kept, no gap in the watch, the lease alive, equal hashes",
+        "upgrade: from {} and back: {} writes kept, no watch gaps, lease alive, hashes equal",
         LATEST.commit,
         load.acknowledged()
     );
@@ -80,7 +80,7 @@ fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<(
             let raised = client.json("feature-level raise");
             ensure!(
                 raised.is_err(),
-                "the level has risen beside an old member: {raised:?}"
+                "the feature level rose although a member is old: {raised:?}"
             );
         }
         replace(cluster, load, slot, new, false)?;
@@ -93,9 +93,12 @@ fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<(
         raised["previous_level"].as_u64(),
         raised["feature_level"].as_u64(),
     );
-    ensure!(levels.0 < levels.1, "the level has not risen: {raised}");
+    ensure!(
+        levels.0 < levels.1,
+        "the feature level did not rise: {raised}"
+    );
     println!(
-        "upgrade: the feature level has risen to {}",
+        "upgrade: the feature level rose to {}",
         raised["feature_level"]
     );
     Ok(())
@@ -146,7 +149,7 @@ fn replace(
     let has_installed = cluster.log(slot)[logged..].contains("snapshot installed");
     ensure!(
         has_installed || !needs_snapshot,
-        "the member has caught up without a snapshot"
+        "the member caught up without a snapshot"
     );
     wait_for_writes(100)
 }

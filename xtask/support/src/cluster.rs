@@ -1,4 +1,4 @@
-//! Three member processes on loopback, of etcd or of Quorate.
+//! Runs three etcd or Quorate members as processes on loopback.
 //!
 //! Both start with etcd's static flags, so a comparison runs the same command line against each.
 

@@ -1,4 +1,4 @@
-//! Installs other projects' programs from conda-forge, which is much faster than compiling them.
+//! Installs third-party tools from conda-forge, which is much faster than compiling them.
 
 use crate::{go, shell};
 use anyhow::Result;

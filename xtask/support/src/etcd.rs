@@ -1,7 +1,7 @@
-//! Real etcd, etcdctl and etcd's load tool, built from their Go modules: the oracle of `cargo xtask
-//! compat`, the opponent of `cargo xtask bench`, and the store behind the Kubernetes test cluster.
+//! Builds etcd, etcdctl and etcd's benchmark tool from their Go modules.
 //!
-//! The first build takes some minutes, later calls nothing.
+//! `cargo xtask compat` and `cargo xtask bench` compare Quorate with them, and the Kubernetes test
+//! cluster uses etcd as its store. The first build takes a few minutes, and the result is cached.
 
 use crate::{go, shell};
 use anyhow::Result;

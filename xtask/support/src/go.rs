@@ -1,7 +1,7 @@
-//! Runs Go, which builds the programs of other projects from their modules into a cache.
+//! Builds third-party Go tools from their modules into a cache.
 //!
-//! Needs Go on the PATH. One that is too old for etcd fetches the release it takes by itself, as a
-//! module, whose checksum Go verifies like that of any other.
+//! Go must be on the PATH. If it is too old for etcd, it downloads a newer toolchain as a module
+//! and verifies its checksum.
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The release that is fetched when the Go on the PATH cannot fetch one by itself.
+/// The release that is fetched when the Go on the PATH cannot fetch one automatically.
 const GO_RELEASE: &str = "1.26.8";
 /// From this minor version of Go 1 on, Go fetches the release that a module asks for.
 const GO_FETCHES_ITSELF: u32 = 21;
@@ -23,7 +23,8 @@ pub fn cache() -> Result<PathBuf> {
     let base = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache")));
-    let base = base.context("neither XDG_CACHE_HOME nor HOME is set: nowhere to keep the tools")?;
+    let base =
+        base.context("no cache directory: set QUORATE_TOOLS_CACHE, XDG_CACHE_HOME or HOME")?;
     Ok(base.join("quorate-tools"))
 }
 
@@ -63,7 +64,9 @@ impl Go {
         let module = format!("golang.org/toolchain@v0.0.1-go{GO_RELEASE}.{platform}");
         let fetched = self.output(dir, &["mod", "download", "-json", &module])?;
         let fetched: Value = serde_json::from_str(&fetched)?;
-        let root = fetched["Dir"].as_str().context("Go does not say where")?;
+        let root = fetched["Dir"]
+            .as_str()
+            .context("Go did not report the toolchain directory")?;
         // A module has no executable files; these two folders hold nothing else.
         let root = Path::new(root);
         let tools = root.join(format!("pkg/tool/{}", platform.replace('-', "_")));
@@ -87,9 +90,9 @@ impl Go {
             .output()
             .with_context(|| {
                 format!(
-                    "cannot start `{}`: real etcd and Kubernetes are built from their Go modules. \
+                    "cannot start `{}`: etcd and Kubernetes are built from their Go modules. \
                      Install Go (for instance `apt-get install golang-go`; an old one fetches \
-                     {GO_RELEASE} by itself) and put it on the PATH",
+                     {GO_RELEASE} automatically) and put it on the PATH",
                     self.program.display()
                 )
             })?;
@@ -101,7 +104,7 @@ impl Go {
                 String::from_utf8_lossy(&output.stderr)
             );
         }
-        String::from_utf8(output.stdout).context("go printed something that is not UTF-8")
+        String::from_utf8(output.stdout).context("the output of go is not UTF-8")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Programs of the system that a task needs.
+//! Installs the system packages that a task needs.
 
 use crate::shell;
 use anyhow::{Context, Result};

@@ -1,4 +1,4 @@
-//! The released commits, whose programs and data must keep working.
+//! Lists the released commits. Their binaries and data directories must stay compatible.
 
 use crate::{go, shell};
 use anyhow::{Context, Result};
