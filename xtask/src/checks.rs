@@ -1,6 +1,7 @@
-//! `ci` and `fix`: the static checks, and the generated files that they compare.
+//! `cargo xtask ci` and `cargo xtask fix`: run the static checks, and regenerate the files that
+//! those checks compare.
 
-use crate::{chart, faults, planted, tidy};
+use crate::{chart, faults, planted, reference, tidy};
 use anyhow::{Result, bail};
 use quorate_support::{go, shell, wait};
 
@@ -15,6 +16,7 @@ pub fn ci() -> Result<()> {
     stage("generated files", || codegen(true))?;
     stage("manifests", || manifests(true))?;
     stage("fault matrix", || faults::document(true))?;
+    stage("reference pages", || reference::run(true))?;
     stage("tidy", tidy::run)?;
     stage("clippy", || clippy(&["--workspace", "--all-targets"]))?;
     // Without the features of the simulator, unused code and imports differ.
@@ -48,6 +50,7 @@ pub fn fix() -> Result<()> {
     manifests(false)?;
     faults::document(false)?;
     chart::write_generated()?;
+    reference::run(false)?;
     shell::run("cargo", &["fmt", "--all"])
 }
 

@@ -1,4 +1,9 @@
-//! All automation of the project: `cargo xtask --help`.
+//! The project's automation. `cargo xtask --help` lists the commands, and each command has its own
+//! module.
+//!
+//! xtask links no product crate. It reads source files and runs binaries, so it builds quickly and
+//! works even when the product does not compile. Code that `e2e` and the tests also need is in
+//! `xtask/support`.
 
 mod bench;
 mod chart;
@@ -15,9 +20,11 @@ mod foreign;
 mod fuzz;
 mod krew;
 mod kube;
+mod literals;
 mod nightly;
 mod planted;
 mod quickstart;
+mod reference;
 mod scripts;
 mod site;
 mod surface;
@@ -30,7 +37,7 @@ use clap::{Args, Parser, Subcommand};
 use quorate_support::etcd;
 use std::process::ExitCode;
 
-/// Automation of Quorate: checks, code generation, simulation, comparison with real etcd.
+/// Runs Quorate's checks, generators, simulations and comparisons with etcd.
 #[derive(Parser)]
 #[command(name = "cargo xtask", max_term_width = 100)]
 struct Cli {
@@ -40,40 +47,46 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Every test that needs nothing but this repository and Rust.
+    /// Runs every test that needs only this repository and Rust.
     Test,
-    /// All static checks: format, generated files, tidy, clippy, docs. Writes nothing.
+    /// Runs the static checks: format, generated files, tidy, clippy and rustdoc.
     Ci,
-    /// Runs the README's first command, with the features that ship.
+    /// Runs the local quickstart with the features that ship, and compares its output.
     Quickstart,
-    /// Checks the licenses and sources of dependencies, and the banned ones.
+    /// Checks dependencies for licenses, sources and banned crates.
     Deny,
     /// Lints and type-checks Python, Go, JavaScript and shell files.
     LintScripts,
-    /// Installs the programs of other projects that the checks need, before they are needed.
+    /// Installs the third-party tools that the checks need.
     Tools,
-    /// Compares everything that programs depend on with `docs/public-surface.txt`.
+    /// Compares the public surface with `docs/public-surface.txt`.
     Surface(surface::Options),
     /// Upgrades a cluster from the latest release and rolls it back, under load.
     Upgrade,
-    /// Writes the test data of an on-disk format, with the release that uses it or with this tree.
+    /// Writes the fixture of an on-disk format, with the release that uses it or with this tree.
     Fixture {
-        /// The number of the format.
+        /// The format number.
         format: u32,
     },
-    /// Formats the sources and regenerates what is generated.
+    /// Formats the sources and regenerates the generated files.
     Fix,
-    /// The project's own rules about layout, text and dependencies.
+    /// Checks the project's rules for layout, text and dependencies.
     Tidy,
     /// Compiles the protocol definitions of `api/proto` to `api/src/gen`.
     Codegen {
-        /// Compare instead of writing; fails when a file is stale.
+        /// Write nothing, and fail if a file is out of date.
         #[arg(long)]
         check: bool,
     },
-    /// Writes `api/src/kubernetes/types.txt` anew, from Kubernetes' Go types (needs Go).
+    /// Writes the KvCluster, command, flag and metrics references in `docs/`.
+    Reference {
+        /// Write nothing, and fail if a page is out of date.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Regenerates `api/src/kubernetes/types.txt` from Kubernetes' Go types (needs Go).
     KubernetesTypes,
-    /// Builds the web console into `node/console` (needs Node); its subcommands test it.
+    /// Builds the web console into `node/console` (needs Node.js). Its subcommands test it.
     Console(console::Options),
     /// Runs the example clients in five languages against three members.
     Clients {
@@ -85,55 +98,55 @@ enum Command {
     Dist(dist::Options),
     /// Packs `kubectl quorate` for krew.
     Krew {
-        /// Where the archive is going to be published.
+        /// The URL at which the archive will be published.
         #[arg(default_value = "https://downloads.example")]
         url: String,
     },
     /// Builds the documentation site, and checks its links.
     Site,
-    /// Runs the simulator, optimised; arguments are its own (`cargo xtask sim -- --help`).
+    /// Runs an optimized build of the simulator. See `cargo xtask sim -- --help`.
     Sim {
-        /// Run the build with planted bugs, to prove that the simulator finds them.
+        /// Build with the injected bugs, to check that the simulator finds them.
         #[arg(long)]
         planted: bool,
-        /// Arguments of the simulator.
+        /// Arguments for the simulator.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
     /// Runs the fuzz targets under libFuzzer (needs a C++ compiler).
     Fuzz(fuzz::Options),
-    /// Takes every guard of the operator out in turn: the tests of the fault matrix must fail.
+    /// Disables each operator guard in turn, and checks that its tests fail.
     Faults(faults::Options),
-    /// Sends the same generated requests to Quorate and to real etcd, and compares the answers.
+    /// Sends the same generated requests to Quorate and to etcd, and compares the responses.
     Differential(compat::differential::Options),
     /// Runs tooz's tests, and Patroni with PostgreSQL under faults (needs Debian).
     Foreign(foreign::Options),
-    /// Compares etcdctl's output on Quorate with its output on real etcd (needs Go).
+    /// Compares etcdctl's output on Quorate with its output on etcd (needs Go).
     Compat {
-        /// Only the scripts whose name contains this.
+        /// Run only the scripts whose name contains this text.
         #[arg(default_value = "")]
         script: String,
     },
-    /// Measures Quorate against real etcd in the same run (needs Go).
+    /// Measures Quorate and etcd in the same run (needs Go).
     Bench(bench::Options),
-    /// Builds the container image without a registry, as the Dockerfile does.
+    /// Builds the same image as the Dockerfile, without a container engine.
     #[command(disable_help_flag = true)]
-    Image(OfKubeBench),
-    /// A real one-node Kubernetes in namespaces of its own, and the tests that need one.
+    Image(E2eArgs),
+    /// Runs an isolated Kubernetes cluster and the end-to-end tests (needs root).
     #[command(disable_help_flag = true)]
-    Kube(OfKubeBench),
-    /// Lints, tests and renders the Helm chart, tests the alerts (needs Go).
+    Kube(E2eArgs),
+    /// Lints, tests and renders the Helm chart, and tests the alerts (needs Go).
     Chart(chart::Options),
-    /// The long runs: all seeds, all planted bugs, many rounds of kill and heal.
+    /// Runs the checks that take too long for CI.
     Nightly {
-        /// Only this part.
+        /// Run only this part.
         part: Option<nightly::Part>,
     },
 }
 
-/// Arguments that `e2e` reads, `--help` among them.
+/// Arguments that are passed to `e2e`, including `--help`.
 #[derive(Args)]
-struct OfKubeBench {
+struct E2eArgs {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<String>,
 }
@@ -162,6 +175,7 @@ fn main() -> ExitCode {
         Command::Fix => checks::fix(),
         Command::Tidy => tidy::run(),
         Command::Codegen { check } => checks::codegen(check),
+        Command::Reference { check } => reference::run(check),
         Command::KubernetesTypes => checks::kubernetes_types(),
         Command::Console(options) => console::run(&options),
         Command::Clients { rotation } => clients::run(rotation),
@@ -181,8 +195,8 @@ fn main() -> ExitCode {
         Command::Differential(options) => compat::differential::run(&options),
         Command::Foreign(options) => foreign::run(&options),
         Command::Bench(options) => bench::run(&options),
-        Command::Image(OfKubeBench { args }) => Err(kube::exec("image", &args)),
-        Command::Kube(OfKubeBench { args }) => Err(kube::exec("kube", &args)),
+        Command::Image(E2eArgs { args }) => Err(kube::exec("image", &args)),
+        Command::Kube(E2eArgs { args }) => Err(kube::exec("kube", &args)),
         Command::Chart(options) => chart::run(&options),
         Command::Nightly { part } => nightly::run(part),
     };

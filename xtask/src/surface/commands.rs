@@ -1,4 +1,4 @@
-//! The commands, arguments, flags and variables that a binary lists in its help.
+//! Collects the commands, arguments, flags and environment variables from a binary's help.
 
 use super::Entries;
 use anyhow::Result;
@@ -53,9 +53,22 @@ fn visit(program: &Path, words: &[&str], inherited: &Entries, entries: &mut Entr
     Ok(())
 }
 
+/// Returns the subcommands that are listed between the usage line and the first option, under any
+/// heading.
+pub fn subcommands(help: &str) -> Vec<&str> {
+    let is_option = |line: &str| line.starts_with("  -") || line.starts_with("      --");
+    let lines = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+    let lines = lines.take_while(|line| !is_option(line));
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let is_name = |name: &&str| {
+        !matches!(*name, "" | "help") && name.chars().all(|it| it.is_ascii_lowercase() || it == '-')
+    };
+    names.filter(is_name).collect()
+}
+
 /// Returns the subcommands and the options in clap's long help.
 fn parse(help: &str) -> (Vec<&str>, Entries) {
-    let (mut commands, mut options) = (Vec::new(), Entries::new());
+    let mut options = Entries::new();
     let (mut section, mut subject, mut positionals) = ("", String::new(), 0);
     for line in help.lines() {
         let text = line.trim_start();
@@ -63,7 +76,6 @@ fn parse(help: &str) -> (Vec<&str>, Entries) {
         match (line.len() - text.len(), section) {
             _ if text.is_empty() => {}
             (0, _) => (section, subject) = (line, String::new()),
-            (2, "Commands:") if first != "help" => commands.push(first),
             (2, "Arguments:") => {
                 positionals += 1;
                 subject = format!("argument-{positionals}");
@@ -96,7 +108,7 @@ fn parse(help: &str) -> (Vec<&str>, Entries) {
         }
     }
     options.retain(|option| !option.starts_with("-h ") && !option.starts_with("--help"));
-    (commands, options)
+    (subcommands(help), options)
 }
 
 /// Returns the variable, aliases and allowed values that a line of help gives for an option.
@@ -131,11 +143,12 @@ mod tests {
 
     #[test]
     fn help_yields_commands_arguments_and_flags_with_their_types() {
-        let help = "About\n\nCommands:\n  get  Read\n  help  Help\n\nArguments:\n  [KEY]\n\n\
+        let help = "Usage: x\n\nKeys:\n  get  Read\n       more\n\nOther:\n  move-leader Move\n  \
+                    help  Help\n\nArguments:\n  [KEY]\n\n\
                     Options:\n  -o, --output <FORMAT>\n          - json: JSON\n          [env: OUT]\n      \
                     --prefix\n          Like --from-key\n\nExamples:\n  --not-a-flag\n";
         let (commands, options) = parse(help);
-        assert_eq!(commands, ["get"]);
+        assert_eq!(commands, ["get", "move-leader"]);
         let expected = [
             "--output accepts json",
             "--output value",

@@ -8,6 +8,8 @@ mod declared;
 mod outputs;
 mod rust;
 
+pub use commands::subcommands;
+
 use anyhow::{Result, bail};
 use quorate_support::releases::{self, Release};
 use quorate_support::{cluster, shell};
@@ -55,7 +57,7 @@ pub fn run(options: &Options) -> Result<()> {
     require_subset(
         &recorded,
         &current,
-        "that are gone or have another type. Restore them, or keep the old name as an alias",
+        "that were removed or changed their type. Restore them, or keep the old name as an alias",
     )?;
     if options.record {
         let lines: String = current.iter().map(|entry| format!("{entry}\n")).collect();

@@ -1,11 +1,14 @@
-//! The project's rules as tests. A rule lives only if something runs it: these run in
-//! `cargo xtask tidy`, `cargo xtask ci` and in plain `cargo test`.
+//! The project's own lint rules. They run in `cargo xtask tidy`, `cargo xtask ci` and `cargo test`.
+//!
+//! A rule is a function that returns one line for each violation. The line names the location and
+//! the fix. To add a rule, list it in `RULES`.
 
 mod deps;
 mod features;
 mod hazards;
 mod scenarios;
 mod text;
+mod wording;
 
 use crate::{chart, planted};
 use anyhow::{Result, bail};
@@ -21,11 +24,11 @@ const RULES: &[(&str, Rule)] = &[
         deps::raft_is_pure,
     ),
     (
-        "crates depend only as the table allows",
+        "crates have only the allowed dependencies",
         deps::crates_follow_the_table,
     ),
     (
-        "modules of node and operator use only what lies below them",
+        "node and operator modules have only the allowed imports",
         deps::modules_follow_the_table,
     ),
     (
@@ -45,56 +48,66 @@ const RULES: &[(&str, Rule)] = &[
         deps::operator_has_no_circle,
     ),
     ("Cargo.lock stays small", deps::lock_is_small),
-    ("every dependency says why", deps::every_dependency_says_why),
+    (
+        "every dependency has a reason",
+        deps::every_dependency_says_why,
+    ),
     (
         "every source file starts with its purpose",
         text::files_start_with_a_purpose,
     ),
-    ("files and lines keep to their budget", text::budgets_hold),
-    ("no leftovers on the main branch", text::no_leftovers),
-    ("tests neither sleep nor hide", text::tests_are_honest),
+    (
+        "files and lines are within their length limits",
+        text::budgets_hold,
+    ),
+    ("no notes about unfinished work remain", text::no_leftovers),
+    (
+        "docs and messages use plain terms",
+        wording::uses_plain_terms,
+    ),
+    (
+        "tests do not sleep and are not ignored",
+        text::tests_are_honest,
+    ),
     (
         "every file under tests/ is reachable",
         text::test_files_are_reachable,
     ),
     (
-        "every script opens with a sentence",
+        "every script starts with a sentence",
         text::scripts_open_with_a_sentence,
     ),
     (
-        "every scenario of the catalogue has a test",
+        "every scenario in the catalog has a test",
         scenarios::catalogue_is_covered,
     ),
     (
-        "the numbers that sources name are in the catalogue",
+        "every scenario number in the sources is in the catalog",
         scenarios::numbers_are_listed,
     ),
     (
         "every hazard has a row, and its tests exist",
         hazards::matrix_is_whole,
     ),
+    ("the injected bugs apply to the sources", planted::misfits),
     (
-        "bugs that are planted to prove the tests fit the sources",
-        planted::misfits,
-    ),
-    (
-        "what safety rests on is where it is said to be",
+        "docs/safety.md names files and functions that exist",
         hazards::safety_names_what_exists,
     ),
     (
-        "generated files of the chart are current",
+        "the chart's generated files are up to date",
         chart::generated_files_are_current,
     ),
     (
-        "rendered manifests come from the chart as it is",
+        "the rendered manifests are up to date",
         chart::rendered_manifests_are_current,
     ),
     (
-        "every value of the chart is described and checked",
+        "every chart value has a description and a schema",
         chart::values_are_described,
     ),
     (
-        "the schema of the values is closed",
+        "the values schema rejects unknown values",
         chart::schema_is_closed,
     ),
     (
@@ -110,7 +123,7 @@ const RULES: &[(&str, Rule)] = &[
         chart::every_alert_is_tested_and_explained,
     ),
     (
-        "every reason of a condition is explained",
+        "every condition reason is documented",
         chart::every_reason_is_explained,
     ),
     (
@@ -134,9 +147,9 @@ pub fn run() -> Result<()> {
     }
     text::print_assertion_density()?;
     if broken > 0 {
-        bail!("{broken} findings; each line above says what to do");
+        bail!("{broken} rule violations; see the lines above");
     }
-    println!("tidy: {} rules hold", RULES.len());
+    println!("tidy: {} rules passed", RULES.len());
     Ok(())
 }
 
@@ -144,6 +157,6 @@ pub fn run() -> Result<()> {
 mod tests {
     #[test]
     fn the_tree_is_tidy() {
-        super::run().expect("the findings are printed above");
+        super::run().expect("the violations are printed above");
     }
 }

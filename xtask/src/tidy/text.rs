@@ -1,4 +1,5 @@
-//! Rules about the text of the sources: headers, budgets, leftovers, honest tests.
+//! Rules for source files: header comments, length limits, unfinished work, and tests that sleep or
+//! are ignored.
 
 use super::Finding;
 use anyhow::Result;
@@ -79,7 +80,7 @@ pub fn no_leftovers() -> Result<Vec<Finding>> {
         for (number, line) in shell::read(&path)?.lines().enumerate() {
             for word in words.iter().filter(|word| line.contains(**word)) {
                 found.push(format!(
-                    "{}:{}: `{word}`: do it, or file it and say what is missing",
+                    "{}:{}: `{word}`: finish the work, or document the limitation",
                     shell::shown(&path),
                     number + 1
                 ));
@@ -108,8 +109,8 @@ pub fn tests_are_honest() -> Result<Vec<Finding>> {
                 || line.contains("the injected fault");
             for word in banned.iter().filter(|word| line.contains(**word) && !pause) {
                 found.push(format!(
-                    "{}:{}: `{word}`: wait for a condition with a deadline (a loop that polls says \
-                     `// poll interval` on that line)",
+                    "{}:{}: `{word}`: wait for a condition with a timeout. In a polling loop, add \
+                     `// poll interval` to this line",
                     shell::shown(&path),
                     before + number + 1
                 ));
@@ -120,7 +121,7 @@ pub fn tests_are_honest() -> Result<Vec<Finding>> {
 }
 
 /// Where the tests inside a source file begin; its end when there are none.
-fn tests_start(text: &str) -> usize {
+pub fn tests_start(text: &str) -> usize {
     text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len())
 }
 
@@ -141,7 +142,7 @@ pub fn test_files_are_reachable() -> Result<Vec<Finding>> {
             let module = module_name(path);
             if !all.contains(&format!("mod {module};")) {
                 found.push(format!(
-                    "{}: no `mod {module};` names it; one integration binary per crate, tests/main.rs",
+                    "{}: this file is never compiled: add `mod {module};` to its parent module",
                     shell::shown(path)
                 ));
             }
@@ -172,7 +173,7 @@ pub fn scripts_open_with_a_sentence() -> Result<Vec<Finding>> {
             let first = text.lines().next().unwrap_or_default();
             if !first.starts_with("# ") || first.len() < 12 {
                 found.push(format!(
-                    "{}: open with `# ` and a sentence",
+                    "{}: start the script with `# ` and a sentence",
                     shell::shown(&path)
                 ));
             }

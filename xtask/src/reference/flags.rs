@@ -1,0 +1,98 @@
+//! Generates `docs/flags.md` from the flag table of `quorate node`.
+
+use super::{code, row, table};
+use crate::literals;
+use anyhow::{Context, Result, bail, ensure};
+use quorate_support::shell;
+
+const SOURCE: &str = "node/src/flags/table.rs";
+
+const INTRODUCTION: &str = "\
+# Node flags
+
+`quorate node` runs one member and accepts etcd's flags. You can also set a flag through an
+environment variable: `--data-dir` is `ETCD_DATA_DIR`. With `--config-file`, the member reads its
+flags from that file and ignores all other flags and variables.
+
+[Static clusters](static-clusters.md) shows complete command lines, and
+[Differences from etcd](etcd-differences.md) lists the settings that behave differently.
+
+## Supported flags
+
+";
+
+const IGNORED: &str = "
+## Flags without effect
+
+A member accepts these flags, so that an existing etcd configuration keeps working.
+
+";
+
+const REJECTED: &str = "
+## Unsupported flags
+
+A member does not start if one of these flags differs from its default.
+
+";
+
+pub fn page() -> Result<String> {
+    render(&shell::read(&shell::root().join(SOURCE))?)
+}
+
+fn render(source: &str) -> Result<String> {
+    let (mut supported, mut ignored, mut rejected) = (String::new(), String::new(), String::new());
+    for (start, _) in source.match_indices("flag(\"") {
+        let call = &source[start..];
+        let literals = literals::find(call);
+        let [name, default, help, ..] = &literals[..] else {
+            bail!("{SOURCE}: a flag needs a name, a default and a help text");
+        };
+        let between = &call[default.offset + default.source.len()..help.offset];
+        let words = between.split(|it: char| !it.is_alphabetic());
+        let mut words = words.filter(|it| !it.is_empty());
+        let (name, default) = (code(&format!("--{}", name.source)), code(&default.value()));
+        let (kind, mark) = (words.next().zip(words.next()))
+            .with_context(|| format!("{SOURCE}: {name} needs a kind and a mark"))?;
+        let (kind, help) = (kind.to_lowercase(), help.value());
+        match mark {
+            "Served" => supported.push_str(&row(&[&name, &kind, &default, &help])),
+            "Accepted" => ignored.push_str(&row(&[&name, &help])),
+            "NotServed" | "Removed" => rejected.push_str(&row(&[&name, &default])),
+            _ => bail!("{SOURCE}: {name} has the unknown mark {mark}"),
+        }
+    }
+    ensure!(!supported.is_empty(), "cannot find the flags in {SOURCE}");
+    let parts = [
+        INTRODUCTION,
+        &table(&["Flag", "Type", "Default", "Description"]),
+        &supported,
+        IGNORED,
+        &table(&["Flag", "Note"]),
+        &ignored,
+        REJECTED,
+        &table(&["Flag", "Default"]),
+        &rejected,
+    ];
+    Ok(parts.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_are_sorted_into_three_tables() {
+        let source = r#"flag("a", "1", Number, Served,
+            "Two \
+             lines"), flag("b", "", Text, Accepted, ""), flag("c", "off", Text, Removed, ""),"#;
+        let page = render(source).unwrap();
+        let rows = Vec::from_iter(page.lines().filter(|line| line.starts_with("| `")));
+        let expected = [
+            "| `--a` | number | `1` | Two lines |",
+            "| `--b` |  |",
+            "| `--c` | `off` |",
+        ];
+        assert_eq!(rows, expected);
+        assert!(render(&source.replace("Removed", "Other")).is_err());
+    }
+}
