@@ -245,6 +245,12 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"extraVolumes":[{"volume":{"name":"a","emptyDir":{}},"mountPath":"/var/lib/quorate/data"}]}}"#,
     ),
     new(
+        "spec.extraVolumes",
+        "readOnly has no effect without mountPath",
+        r#"{"spec":{"extraVolumes":[{"volume":{"name":"a","emptyDir":{}},"readOnly":true,"mountPath":"/a"}]}}"#,
+        r#"{"spec":{"extraVolumes":[{"volume":{"name":"a","emptyDir":{}},"readOnly":true}]}}"#,
+    ),
+    new(
         "spec.podMetadata.labels",
         "the operator reserves the prefix",
         r#"{"spec":{"podMetadata":{"labels":{"team":"a"}}}}"#,

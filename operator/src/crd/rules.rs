@@ -155,6 +155,11 @@ pub(super) const RULES: &[CelRule] = &[
         "!self.exists(v, has(v.mountPath) && v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))",
         OWN_FOLDERS,
     ),
+    rule(
+        &["spec", "extraVolumes"],
+        "self.all(v, has(v.mountPath) || !has(v.readOnly) || !v.readOnly)",
+        "readOnly has no effect without mountPath",
+    ),
     rule(&["spec", "podMetadata", "labels"], LABELS, LABELS_MESSAGE),
     rule(
         &["spec", "scheduling", "nodeSelector"],

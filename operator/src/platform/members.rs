@@ -538,7 +538,7 @@ mod tests {
         }
         assert!(matches!(change(None), Err(Error::Unanswered(_))));
         let lost = failed(Slot(0), &Status::unavailable("gone"), &Security::Plain);
-        assert!(matches!(lost, Error::Unanswered(text) if text == "slot 0: gone"));
+        assert!(matches!(lost, Error::Unanswered(text) if text == "ordinal 0: gone"));
     }
 
     #[test]

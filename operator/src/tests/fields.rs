@@ -21,6 +21,15 @@ const REFUSED: &[&str] = &["backup.onDelete", "backup.schedule", "bootstrap.rest
 /// Fields that are refused unless another is set, and that other one.
 const NEEDS: &[(&str, &str)] = &[
     (
+        "service.loadBalancerSourceRanges",
+        r#"{"service": {"type": "LoadBalancer"}}"#,
+    ),
+    ("service.nodePort", r#"{"service": {"type": "NodePort"}}"#),
+    (
+        "extraVolumes[0].readOnly",
+        r#"{"extraVolumes": [{"mountPath": "/a"}]}"#,
+    ),
+    (
         "service.externalTrafficPolicy",
         r#"{"service": {"type": "NodePort"}}"#,
     ),
@@ -87,6 +96,21 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "deprecated_corrupt_member_is_accepted_with_a_warning",
     ),
     (
+        "storage.annotations",
+        "kubernetes/storage.rs",
+        "pvc_metadata_follows_the_spec_and_keeps_foreign_keys",
+    ),
+    (
+        "storage.labels",
+        "kubernetes/storage.rs",
+        "pvc_metadata_follows_the_spec_and_keeps_foreign_keys",
+    ),
+    (
+        "tls.client.extraNames",
+        "kubernetes/certificates.rs",
+        "extra_names_are_added_to_the_server_certificate_and_removed",
+    ),
+    (
         "tls.client.duration",
         "kubernetes/certificates.rs",
         "certificates_are_valid_for_as_long_as_the_spec_says",
@@ -111,6 +135,10 @@ const TEXTS: &[(&str, [&str; 2])] = &[
             "01234567-89ab-cdef-0123-456789abcdef",
             "11234567-89ab-cdef-0123-456789abcdef",
         ],
+    ),
+    (
+        "service.loadBalancerSourceRanges[0]",
+        ["10.0.0.0/8", "10.0.0.0/9"],
     ),
     ("storage.size", ["1Gi", "2Gi"]),
     ("version", ["0.1.0", "0.1.1"]),
@@ -336,6 +364,11 @@ fn merge(into: &mut Value, more: &Value) {
         Value::Object(fields) => {
             for (name, value) in fields {
                 merge(&mut into[name], value);
+            }
+        }
+        Value::Array(items) => {
+            for (index, item) in items.iter().enumerate() {
+                merge(&mut into[index], item);
             }
         }
         value => *into = value.clone(),

@@ -100,7 +100,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {version: latest}",
-            "spec.version: `latest` is no version; write it as in `0.1.0`",
+            "spec.version: `latest` is not a version; write it as in `0.1.0`",
         ),
         (
             "spec: {storage: {size: 1Mi}}",
@@ -185,7 +185,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {bootstrap: {adopt: {clusterUUID: 01234567-89AB-CDEF-0123-456789ABCDEF}}}",
-            "clusterUUID: is written in another way than on the volumes; use 01234567-89ab-cdef-0123",
+            "is not a lower-case UUID",
         ),
         (
             "spec: {auth: {enabled: true}}",
@@ -209,7 +209,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {backup: {schedule: '0 3 * * *', onDelete: true}}",
-            "spec.backup: not available in this version; leave it out, and save all keys with",
+            "spec.backup: not available in this version; remove it, and take backups with",
         ),
         (
             "spec: {bootstrap: {restore: {source: {s3: {bucket: a}}}}}",
@@ -233,7 +233,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {extraVolumes: [{mountPath: /var/lib/quorate/, volume: {name: a, emptyDir: {}}}]}",
-            "spec.extraVolumes[0].mountPath: `/var/lib/quorate/` is no plain path outside of",
+            "spec.extraVolumes[0].mountPath: `/var/lib/quorate/` is not an absolute path without",
         ),
         (
             "spec: {extraVolumes: [{mountPath: /etc/quorate/tls, volume: {name: a, emptyDir: {}}}]}",

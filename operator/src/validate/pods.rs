@@ -133,6 +133,10 @@ pub(super) fn check_volumes(spec: &KvClusterSpec, found: &mut Findings) {
             let problem = format!("the pod already has a volume `{name}`; choose another name");
             found.refuse(format!("{path}.volume.name"), problem);
         }
+        if extra.read_only && extra.mount_path.is_none() {
+            let problem = "has no effect without mountPath; set it in the sidecar's volumeMounts";
+            found.refuse(format!("{path}.readOnly"), problem);
+        }
         if let Some(mount) = extra.mount_path.as_ref().filter(|it| !is_free(it)) {
             found.refuse(
                 format!("{path}.mountPath"),

@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_support::shell;
 
 /// Hazards of the matrix, H1 to this.
-const HAZARDS: u32 = 66;
+const HAZARDS: u32 = 76;
 const DOCUMENT: &str = "docs/fault-matrix.md";
 const SAFETY: &str = "docs/safety.md";
 
@@ -78,7 +78,7 @@ mod tests {
         let file = |path: &str| (path == "x.rs").then(|| "fn there() {}".to_owned());
         let findings = |text: &str| check(text, &file).unwrap().len();
         assert_eq!(findings(&whole), 0);
-        assert_eq!(findings(&whole.replace("| H7 |", "| H77 |")), 1);
+        assert_eq!(findings(&whole.replace("| H7 |", "| H777 |")), 1);
         assert_eq!(
             findings(&whole.replace(&row(9, "`x.rs::there`"), &row(9, ""))),
             1

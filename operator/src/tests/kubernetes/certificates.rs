@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::certificates::{Authority, ClusterNames, Holder, Use};
+use crate::certificates::{Authority, ClusterNames, Holder, Use, sec1_pem};
 use crate::plan::Requeue;
 use quorate_api::tls::{Certificate, files};
 use serde_json::{Value, json};
@@ -152,10 +152,8 @@ async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
                 "{secret} {key}"
             );
         }
-        assert_eq!(
-            entry(&store, "kamaji", "ca.key"),
-            entry(&store, "orders-client-ca", "ca.key")
-        );
+        let key = |secret| String::from_utf8(entry(&store, secret, "ca.key")).unwrap();
+        assert_eq!(Some(key("kamaji")), sec1_pem(&key("orders-client-ca")));
     };
     operator.converged().await;
     are_copies();
@@ -815,6 +813,48 @@ async fn cert_manager_is_asked_and_its_certificates_are_checked() {
     );
     operator.converged().await;
     until(&mut operator, &around, yes("Ready")).await;
+}
+
+#[tokio::test]
+async fn extra_names_are_added_to_the_server_certificate_and_removed() {
+    let around = Around::new().await;
+    let mut operator = serving_with(&around, 1, &managed()).await;
+    let extra = ["kv.example.org", "192.0.2.7", "2001:db8::7"];
+    for wanted in [&extra[..], &[]] {
+        edit(
+            &around,
+            &json!({"spec": {"tls": {"client": {"extraNames": wanted}}}}),
+        );
+        operator.converged().await;
+        let served = leaf(&around, "orders-client-tls");
+        assert!(
+            extra
+                .iter()
+                .all(|name| served.covers(name) == wanted.contains(name))
+        );
+        assert!(served.covers("orders-client.data.svc"));
+        assert!(!leaf(&around, "orders-peer-tls").covers(extra[0]));
+    }
+}
+
+#[tokio::test]
+async fn cert_manager_gets_the_extra_names_and_its_unused_certificate_is_deleted() {
+    let around = Around::new().await;
+    let client = json!({"mode": "CertManager", "issuerRef": {"name": "corporate"},
+        "extraNames": ["kv.example.org", "192.0.2.7"]});
+    apply_cluster_with(&around, 1, &json!({"client": client}));
+    let mut operator = Operator::new(&around);
+    operator.passes(25).await;
+    let spec = around.api.store().all("certificates")["orders-client"]["spec"].clone();
+    let has = |field: &str, name: &str| spec[field].as_array().unwrap().contains(&json!(name));
+    assert!(
+        has("dnsNames", "kv.example.org") && has("ipAddresses", "192.0.2.7"),
+        "{spec}"
+    );
+    let client = json!({"mode": "OperatorManaged", "issuerRef": null});
+    edit(&around, &json!({"spec": {"tls": {"client": client}}}));
+    operator.converged().await;
+    assert_eq!(names(&around, "certificates"), Vec::<String>::new());
 }
 
 /// A cluster's life with encryption: bootstrapped, and its authority changed, with one fault.

@@ -12,6 +12,7 @@ use crate::tests::settings::member_settings;
 use super::api::{FAULTS, collection};
 use super::passes::{Operator, decide, names, replicas};
 use super::sets::{Around, CALL_FAULTS, apply_cluster, edit};
+use super::storage::{add_class, request_class};
 use crate::tests::rng::Rng;
 
 /// What a run has to say when it fails.
@@ -21,6 +22,8 @@ struct History {
     around: Arc<Around>,
     rng: Rng,
     size: u32,
+    /// The pass before which the StorageClass changes.
+    moves_at: Option<usize>,
     log: String,
 }
 
@@ -125,6 +128,11 @@ impl History {
         // A second operator that decides now and acts later.
         let mut late: Option<(Kubernetes, _)> = None;
         for pass in 0..passes {
+            if self.moves_at == Some(pass) {
+                add_class(&self.around);
+                request_class(&self.around);
+                self.say(pass, "the spec requests another StorageClass");
+            }
             if self.rng.once_in(4) {
                 self.event(pass);
             }
@@ -170,12 +178,22 @@ impl History {
             group.unscheduled.clear();
             (group.linger, group.call_fault) = (0, None);
         }
+        // The only member of a cluster cannot move.
+        if self.moves_at.is_some() && self.size == 1 {
+            self.size = 3;
+            edit(&self.around, &replicas(3));
+        }
         let mut operator = Operator::new(&self.around);
         operator.converge().await?;
         let voters = self.around.group().voters().len();
         let pods = names(&self.around, "pods").len();
         // A claim that the set made by itself, and nobody has stamped, is left to a human.
         let claims = self.around.api.store().all("persistentvolumeclaims");
+        let has_moved = |pvc: &serde_json::Value| pvc["spec"]["storageClassName"] == "fast";
+        let mut in_use = claims.values().take(voters);
+        if self.moves_at.is_some() && !in_use.all(has_moved) {
+            return Err("a member still has the old StorageClass".to_owned());
+        }
         let stamp = |claim: &serde_json::Value| {
             claim["metadata"]["annotations"]["quorate.dev/member-id"].is_string()
         };
@@ -204,10 +222,11 @@ async fn run(seed: u64) {
         around,
         rng,
         size,
+        moves_at: (seed % 5 == 4).then_some(30),
         log: format!("  a cluster of {size}\n"),
     };
     let passes = 10 + usize::try_from(history.rng.below(60)).expect("small");
-    history.faults(passes).await;
+    history.faults(passes + history.moves_at.unwrap_or(0)).await;
     if let Err(why) = history.quiet().await {
         panic!("{why}\n{}", history.log);
     }

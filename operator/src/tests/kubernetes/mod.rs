@@ -17,4 +17,6 @@ mod refused;
 mod requests;
 mod sets;
 mod settings;
+mod status;
+mod storage;
 mod wire;

@@ -3,7 +3,7 @@
 //! Compiled twice: into the tests, and into the example that prints the document.
 
 /// Hazards of the catalogue.
-pub const HAZARDS: u8 = 66;
+pub const HAZARDS: u8 = 76;
 
 /// One hazard.
 pub struct Row {
@@ -584,5 +584,59 @@ pub const ROWS: &[Row] = &[
         "only evidence makes a quorum lost; what was not seen is `Unknown` in status and metrics",
         &[Fault::ReadFails, Fault::MemberSlow], &[
         test(MARKS, "h66_unreadable_pods_are_not_reported_as_a_lost_quorum", "UnseenIsLost"),
+    ]),
+    row(67, "A drained node counts as deleted because its name differs from its hostname label",
+        "nodes are found by the volume's selector, and an unreadable node counts as existing",
+        &[Fault::NodeGone, Fault::ReadFails], &[
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h67_node_of_a_volume_is_found_by_its_selector"),
+    ]),
+    row(68, "A routine step raises a warning that invites a harmful response",
+        "a linearizable read proves the quorum, and expected states are not reported as failures",
+        &[Fault::LeaderMoves, Fault::SpecFlip], &[
+        elsewhere("operator/src/tests/kubernetes/status.rs", "h68_routine_operations_raise_no_warning"),
+        elsewhere("e2e/src/scenarios/promises.rs", "no_warnings"),
+    ]),
+    row(69, "A cluster without a quorum cannot be stopped",
+        "hibernation needs no quorum",
+        &[Fault::ClaimLost], &[
+        elsewhere("operator/src/tests/kubernetes/status.rs", "h69_cluster_without_a_quorum_names_the_cause_and_hibernates"),
+    ]),
+    row(70, "Argo CD prunes the PVCs",
+        "every PVC has annotations that forbid pruning and deletion",
+        &[Fault::ForeignEdit], &[
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h70_argo_cd_may_not_prune_any_pvc"),
+    ]),
+    row(71, "Retained volumes cannot be used after their namespace is deleted",
+        "adoption starts the members and asks a quorum of them for the identity",
+        &[Fault::Recreated], &[
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h71_unmarked_pvcs_are_adopted_by_asking_their_members"),
+        elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
+    ]),
+    row(72, "Restarts over a pod's lifetime count as a crash loop",
+        "only consecutive crashes are counted",
+        &[Fault::Kill], &[
+        elsewhere("operator/src/platform/kubernetes/crashes.rs", "h72_only_consecutive_crashes_are_counted"),
+    ]),
+    row(73, "A change of the StorageClass takes down several members",
+        "members are replaced one at a time, and only while all voters are ready",
+        &[Fault::SpecFlip, Fault::CrashAtEffect, Fault::Partition], &[
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h73_members_move_to_another_storage_class_one_at_a_time"),
+        elsewhere("operator/src/tests/kubernetes/storage.rs", "h73_no_member_moves_unless_it_is_safe"),
+    ]),
+    row(74, "Ready is true before the spec is in effect",
+        "Ready waits for every object, volume and certificate of the generation",
+        &[Fault::SpecFlip], &[
+        elsewhere("operator/src/tests/kubernetes/status.rs", "h74_ready_waits_for_the_whole_generation"),
+        elsewhere("e2e/src/scenarios/promises.rs", "watch_ready"),
+    ]),
+    row(75, "The kubelet applies `fsGroup`, and the member rejects its data directory",
+        "the member removes the group's access at startup",
+        &[Fault::SpecFlip], &[
+        elsewhere("e2e/src/scenarios/nodes.rs", "three_nodes"),
+    ]),
+    row(76, "Deletion protection keeps the KvCluster but not its data",
+        "admission policies also protect the PVCs and the namespace",
+        &[Fault::ClaimLost], &[
+        elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
     ]),
 ];

@@ -3,7 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    quorate.dev/rendered: 6b8a16155b98a4e3
+    quorate.dev/rendered: f792291132c87ec6
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -26,6 +26,10 @@ spec:
     - port: 53
       protocol: UDP
     - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
       protocol: TCP
   - ports:
     - port: 2380
@@ -462,6 +466,9 @@ spec:
   - apiVersion: v1
     kind: PersistentVolumeClaim
     metadata:
+      annotations:
+        argocd.argoproj.io/compare-options: IgnoreExtraneous
+        argocd.argoproj.io/sync-options: Prune=false,Delete=false
       labels:
         app.kubernetes.io/component: node
         app.kubernetes.io/instance: orders

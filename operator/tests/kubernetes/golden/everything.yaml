@@ -3,7 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    quorate.dev/rendered: 07c12e8d0f748e42
+    quorate.dev/rendered: 760f0053df656ddf
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -26,6 +26,10 @@ spec:
     - port: 53
       protocol: UDP
     - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
       protocol: TCP
   - ports:
     - port: 2380
@@ -433,6 +437,9 @@ spec:
   - apiVersion: v1
     kind: PersistentVolumeClaim
     metadata:
+      annotations:
+        argocd.argoproj.io/compare-options: IgnoreExtraneous
+        argocd.argoproj.io/sync-options: Prune=false,Delete=false
       labels:
         app.kubernetes.io/component: node
         app.kubernetes.io/instance: orders
