@@ -1,4 +1,4 @@
-# The KvCluster definition and the operator for all namespaces:
+# The KvCluster CRD and the operator for all namespaces:
 #   kubectl apply --server-side -f deploy/install.yaml
 # Generated from deploy/crds.yaml and the chart by `cargo xtask fix`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
@@ -121,6 +121,11 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                    x-kubernetes-validations:
+                    - message: each permission needs exactly one of key, prefix
+                      rule: >-
+                        self.all(r, !has(r.permissions) || r.permissions.all(p, has(p.key) !=
+                        has(p.prefix)))
                   rootSecretName:
                     description: |-
                       Name of the Secret whose key `password` holds the password of the user `root`. Required when
@@ -171,6 +176,12 @@ spec:
                 x-kubernetes-validations:
                 - message: "missing reference: rootSecretName"
                   rule: "!self.enabled || has(self.rootSecretName)"
+                - message: the user and the role root are built in; remove them
+                  rule: >-
+                    (!has(self.users) || self.users.all(u, u.name != 'root')) && (!has(self.roles)
+                    || self.roles.all(r, r.name != 'root'))
+                - message: a user has a role that is not declared; add it to spec.auth.roles
+                  rule: "!has(self.users) || self.users.all(u, !has(u.roles) || u.roles.all(n, n == 'root' || (has(self.roles) && self.roles.exists(r, r.name == n))))"
               autoCompaction:
                 default:
                   mode: Periodic
@@ -190,6 +201,11 @@ spec:
                     maxLength: 32
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: >-
+                    retention must be a number with mode Revision, as in '1000', and a duration
+                    with mode Periodic, as in 1h
+                  rule: "self.retention.matches(self.mode == 'Revision' ? '^([+]?[0-9]+)?$' : '^([+]?[0-9]+|([0-9.]+[a-zµ]+)*)$')"
               backup:
                 description: "Scheduled backups. Not available in this version: a spec that requests a backup is rejected."
                 nullable: true
@@ -207,8 +223,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
                 - message: >-
-                    not available in this version; leave it out, and save all keys with `quorate
-                    list --values --output json`
+                    not available in this version; remove it, and take backups with `kubectl
+                    quorate snapshot save FILE`
                   rule: "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)"
               bootstrap:
                 description: "How the cluster is created. Exactly one field must be set. Immutable. Default: `new`."
@@ -220,13 +236,12 @@ spec:
                     properties:
                       clusterUUID:
                         description: |-
-                          UUID of the deleted cluster, as in the annotation `quorate.dev/cluster-uuid` of its volume
-                          claims.
+                          UUID of the deleted cluster. Data of any other cluster is rejected. Default: the UUID that
+                          is stored on the volumes.
                         maxLength: 36
+                        nullable: true
                         pattern: ^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$
                         type: string
-                    required:
-                    - clusterUUID
                     type: object
                   new:
                     description: Create a new, empty cluster.
@@ -297,9 +312,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: set by the operator
-                  rule: "!self.exists(k, k in ['admin-cert-allowed-cn','admin-cert-file','admin-key-file','admin-trusted-ca-file','admin-url','advertise-client-urls','cert-file','client-cert-auth','client-cert-optional','client-plaintext','data-dir','epoch','initial-advertise-peer-urls','initial-cluster','initial-cluster-state','key-file','listen-admin','listen-client-urls','listen-metrics-urls','listen-peer-urls','name','peer-cert-allowed-cn','peer-cert-file','peer-key-file','peer-trusted-ca-file','settings-file','trusted-ca-file'])"
+                  rule: "!self.exists(k, k.matches('^(experimental-)?(admin-cert-allowed-cn|admin-cert-file|admin-key-file|admin-trusted-ca-file|admin-url|advertise-client-urls|cert-file|client-cert-auth|client-cert-optional|client-plaintext|data-dir|epoch|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|key-file|listen-admin|listen-client-urls|listen-metrics-urls|listen-peer-urls|name|peer-cert-allowed-cn|peer-cert-file|peer-key-file|peer-trusted-ca-file|settings-file|trusted-ca-file)$'))"
                 - message: use spec.autoCompaction and spec.quotaBackendBytes, and spec.console
-                  rule: "!self.exists(k, k in ['auto-compaction-mode','auto-compaction-retention','console','quota-backend-bytes'])"
+                  rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|console|quota-backend-bytes)$'))"
               console:
                 default: Enabled
                 description: |-
@@ -491,15 +506,23 @@ spec:
                   type: object
                 maxItems: 32
                 type: array
+                x-kubernetes-validations:
+                - message: >-
+                    the operator reserves POD_NAME, the prefix QUORATE_, and the ETCD_ variables of
+                    the flags that it sets
+                  rule: "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?(ADMIN_CERT_ALLOWED_CN|ADMIN_CERT_FILE|ADMIN_KEY_FILE|ADMIN_TRUSTED_CA_FILE|ADMIN_URL|ADVERTISE_CLIENT_URLS|CERT_FILE|CLIENT_CERT_AUTH|CLIENT_CERT_OPTIONAL|CLIENT_PLAINTEXT|DATA_DIR|EPOCH|INITIAL_ADVERTISE_PEER_URLS|INITIAL_CLUSTER|INITIAL_CLUSTER_STATE|KEY_FILE|LISTEN_ADMIN|LISTEN_CLIENT_URLS|LISTEN_METRICS_URLS|LISTEN_PEER_URLS|NAME|PEER_CERT_ALLOWED_CN|PEER_CERT_FILE|PEER_KEY_FILE|PEER_TRUSTED_CA_FILE|SETTINGS_FILE|TRUSTED_CA_FILE|AUTO_COMPACTION_MODE|AUTO_COMPACTION_RETENTION|CONSOLE|QUOTA_BACKEND_BYTES|LOG_FORMAT|MANAGED)$)'))"
               extraVolumes:
-                description: Additional volumes, mounted into the members' containers.
+                description: Additional volumes of the members' pods.
                 items:
-                  description: A volume mounted into the members' containers.
+                  description: An additional volume of the members' pods.
                   properties:
                     mountPath:
-                      description: Path in the container at which the volume is mounted.
+                      description: |-
+                        Path at which the member's container mounts the volume. Default: only init containers and
+                        sidecars mount it.
                       maxLength: 512
                       minLength: 1
+                      nullable: true
                       pattern: ^(/[^/]+)+$
                       type: string
                     readOnly:
@@ -881,11 +904,13 @@ spec:
                                       properties:
                                         limits:
                                           additionalProperties:
+                                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                             x-kubernetes-int-or-string: true
                                           maxProperties: 64
                                           type: object
                                         requests:
                                           additionalProperties:
+                                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                                             x-kubernetes-int-or-string: true
                                           maxProperties: 64
                                           type: object
@@ -1522,7 +1547,6 @@ spec:
                       - name
                       type: object
                   required:
-                  - mountPath
                   - volume
                   type: object
                 maxItems: 32
@@ -1531,7 +1555,15 @@ spec:
                 - message: >-
                     is no plain path outside of /var/lib/quorate and /etc/quorate; mount it
                     elsewhere
-                  rule: "!self.exists(v, v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))"
+                  rule: "!self.exists(v, has(v.mountPath) && v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))"
+                - message: readOnly has no effect without mountPath
+                  rule: self.all(v, has(v.mountPath) || !has(v.readOnly) || !v.readOnly)
+                - message: >-
+                    each volume needs a unique name other than data, quorate-settings, tls-admin,
+                    tls-client, tls-peer
+                  rule: >-
+                    self.all(v, !(v.volume.name in
+                    ['data','quorate-settings','tls-admin','tls-client','tls-peer']) && self.exists_one(w, w.volume.name == v.volume.name))
               hibernate:
                 default: false
                 description: Stop all members and keep their volumes. `replicas` cannot be changed meanwhile.
@@ -1582,6 +1614,779 @@ spec:
                     nullable: true
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: >-
+                    repository must not contain a tag or a digest; use spec.image.tag or
+                    spec.image.digest
+                  rule: "!self.repository.contains('@') && (has(self.digest) || !self.repository.matches(':[^/]*$'))"
+              initContainers:
+                description: |-
+                  Containers that run to completion before the member starts. They can mount the volume
+                  `data` and those of `extraVolumes`.
+                items:
+                  properties:
+                    args:
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 64
+                      type: array
+                    command:
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 64
+                      type: array
+                    env:
+                      items:
+                        properties:
+                          name:
+                            maxLength: 1024
+                            type: string
+                          value:
+                            maxLength: 1024
+                            type: string
+                          valueFrom:
+                            properties:
+                              configMapKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - key
+                                - name
+                                type: object
+                              fieldRef:
+                                properties:
+                                  apiVersion:
+                                    maxLength: 1024
+                                    type: string
+                                  fieldPath:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - fieldPath
+                                type: object
+                              fileKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                  path:
+                                    maxLength: 1024
+                                    type: string
+                                  volumeName:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - key
+                                - path
+                                - volumeName
+                                type: object
+                              resourceFieldRef:
+                                properties:
+                                  containerName:
+                                    maxLength: 1024
+                                    type: string
+                                  divisor:
+                                    nullable: true
+                                    x-kubernetes-int-or-string: true
+                                  resource:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - resource
+                                type: object
+                              secretKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - key
+                                - name
+                                type: object
+                            type: object
+                        required:
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    envFrom:
+                      items:
+                        properties:
+                          configMapRef:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              optional:
+                                type: boolean
+                            required:
+                            - name
+                            type: object
+                          prefix:
+                            maxLength: 1024
+                            type: string
+                          secretRef:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              optional:
+                                type: boolean
+                            required:
+                            - name
+                            type: object
+                        type: object
+                      maxItems: 64
+                      type: array
+                    image:
+                      maxLength: 1024
+                      type: string
+                    imagePullPolicy:
+                      maxLength: 1024
+                      type: string
+                    lifecycle:
+                      properties:
+                        postStart:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    maxLength: 1024
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        maxLength: 1024
+                                        type: string
+                                      value:
+                                        maxLength: 1024
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  maxItems: 64
+                                  type: array
+                                path:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                scheme:
+                                  maxLength: 1024
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            sleep:
+                              properties:
+                                seconds:
+                                  format: int64
+                                  type: integer
+                              required:
+                              - seconds
+                              type: object
+                            tcpSocket:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                          type: object
+                        preStop:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    maxLength: 1024
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        maxLength: 1024
+                                        type: string
+                                      value:
+                                        maxLength: 1024
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  maxItems: 64
+                                  type: array
+                                path:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                scheme:
+                                  maxLength: 1024
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            sleep:
+                              properties:
+                                seconds:
+                                  format: int64
+                                  type: integer
+                              required:
+                              - seconds
+                              type: object
+                            tcpSocket:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                          type: object
+                        stopSignal:
+                          maxLength: 1024
+                          type: string
+                      type: object
+                    livenessProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    name:
+                      maxLength: 1024
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                      type: string
+                    ports:
+                      items:
+                        properties:
+                          containerPort:
+                            format: int32
+                            type: integer
+                          hostIP:
+                            maxLength: 1024
+                            type: string
+                          hostPort:
+                            format: int32
+                            type: integer
+                          name:
+                            maxLength: 1024
+                            type: string
+                          protocol:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - containerPort
+                        type: object
+                      maxItems: 64
+                      type: array
+                    readinessProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    resizePolicy:
+                      items:
+                        properties:
+                          resourceName:
+                            maxLength: 1024
+                            type: string
+                          restartPolicy:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - resourceName
+                        - restartPolicy
+                        type: object
+                      maxItems: 64
+                      type: array
+                    resources:
+                      properties:
+                        claims:
+                          items:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              request:
+                                maxLength: 1024
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 64
+                          type: array
+                        limits:
+                          additionalProperties:
+                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 64
+                          type: object
+                        requests:
+                          additionalProperties:
+                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 64
+                          type: object
+                      type: object
+                    restartPolicy:
+                      maxLength: 1024
+                      type: string
+                    restartPolicyRules:
+                      items:
+                        properties:
+                          action:
+                            maxLength: 1024
+                            type: string
+                          exitCodes:
+                            properties:
+                              operator:
+                                maxLength: 1024
+                                type: string
+                              values:
+                                items:
+                                  format: int32
+                                  type: integer
+                                maxItems: 64
+                                type: array
+                            required:
+                            - operator
+                            type: object
+                        required:
+                        - action
+                        type: object
+                      maxItems: 64
+                      type: array
+                    securityContext:
+                      properties:
+                        allowPrivilegeEscalation:
+                          type: boolean
+                        appArmorProfile:
+                          properties:
+                            localhostProfile:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - type
+                          type: object
+                        capabilities:
+                          properties:
+                            add:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                            drop:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        privileged:
+                          type: boolean
+                        procMount:
+                          maxLength: 1024
+                          type: string
+                        readOnlyRootFilesystem:
+                          type: boolean
+                        runAsGroup:
+                          format: int64
+                          type: integer
+                        runAsNonRoot:
+                          type: boolean
+                        runAsUser:
+                          format: int64
+                          type: integer
+                        seLinuxOptions:
+                          properties:
+                            level:
+                              maxLength: 1024
+                              type: string
+                            role:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                            user:
+                              maxLength: 1024
+                              type: string
+                          type: object
+                        seccompProfile:
+                          properties:
+                            localhostProfile:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - type
+                          type: object
+                        windowsOptions:
+                          properties:
+                            gmsaCredentialSpec:
+                              maxLength: 1024
+                              type: string
+                            gmsaCredentialSpecName:
+                              maxLength: 1024
+                              type: string
+                            hostProcess:
+                              type: boolean
+                            runAsUserName:
+                              maxLength: 1024
+                              type: string
+                          type: object
+                      type: object
+                    startupProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    stdin:
+                      type: boolean
+                    stdinOnce:
+                      type: boolean
+                    terminationMessagePath:
+                      maxLength: 1024
+                      type: string
+                    terminationMessagePolicy:
+                      maxLength: 1024
+                      type: string
+                    tty:
+                      type: boolean
+                    volumeDevices:
+                      items:
+                        properties:
+                          devicePath:
+                            maxLength: 1024
+                            type: string
+                          name:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - devicePath
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    volumeMounts:
+                      items:
+                        properties:
+                          mountPath:
+                            maxLength: 1024
+                            type: string
+                          mountPropagation:
+                            maxLength: 1024
+                            type: string
+                          name:
+                            maxLength: 1024
+                            type: string
+                          readOnly:
+                            type: boolean
+                          recursiveReadOnly:
+                            maxLength: 1024
+                            type: string
+                          subPath:
+                            maxLength: 1024
+                            type: string
+                          subPathExpr:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - mountPath
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    workingDir:
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - image
+                  - name
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               monitoring:
                 description: |-
                   Deprecated and ignored. The operator's chart installs the PodMonitor and the alerts for all
@@ -1675,6 +2480,110 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                  egress:
+                    description: |-
+                      Additional egress rules, such as one for a trace collector. By default, the pods can reach
+                      only DNS and each other.
+                    items:
+                      properties:
+                        ports:
+                          items:
+                            properties:
+                              endPort:
+                                format: int32
+                                type: integer
+                              port:
+                                nullable: true
+                                x-kubernetes-int-or-string: true
+                              protocol:
+                                maxLength: 1024
+                                type: string
+                            type: object
+                          maxItems: 64
+                          type: array
+                        to:
+                          items:
+                            properties:
+                              ipBlock:
+                                properties:
+                                  cidr:
+                                    maxLength: 1024
+                                    type: string
+                                  except:
+                                    items:
+                                      maxLength: 1024
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                required:
+                                - cidr
+                                type: object
+                              namespaceSelector:
+                                properties:
+                                  matchExpressions:
+                                    items:
+                                      properties:
+                                        key:
+                                          maxLength: 1024
+                                          type: string
+                                        operator:
+                                          maxLength: 1024
+                                          type: string
+                                        values:
+                                          items:
+                                            maxLength: 1024
+                                            type: string
+                                          maxItems: 64
+                                          type: array
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                  matchLabels:
+                                    additionalProperties:
+                                      maxLength: 1024
+                                      type: string
+                                    maxProperties: 64
+                                    type: object
+                                type: object
+                              podSelector:
+                                properties:
+                                  matchExpressions:
+                                    items:
+                                      properties:
+                                        key:
+                                          maxLength: 1024
+                                          type: string
+                                        operator:
+                                          maxLength: 1024
+                                          type: string
+                                        values:
+                                          items:
+                                            maxLength: 1024
+                                            type: string
+                                          maxItems: 64
+                                          type: array
+                                      required:
+                                      - key
+                                      - operator
+                                      type: object
+                                    maxItems: 64
+                                    type: array
+                                  matchLabels:
+                                    additionalProperties:
+                                      maxLength: 1024
+                                      type: string
+                                    maxProperties: 64
+                                    type: object
+                                type: object
+                            type: object
+                          maxItems: 64
+                          type: array
+                      type: object
+                    maxItems: 32
+                    type: array
                   enabled:
                     default: true
                     description: |-
@@ -1763,11 +2672,19 @@ spec:
                     maxItems: 32
                     type: array
                 type: object
+                x-kubernetes-validations:
+                - message: egress needs enabled to be true
+                  rule: self.enabled || !has(self.egress) || size(self.egress) == 0
               paused:
                 default: false
                 description: |-
                   Suspend the operator for this cluster. It still updates the status, and deletes the cluster
                   when its object is deleted.
+                type: boolean
+              platformUserIDs:
+                description: |-
+                  Leave `runAsUser`, `runAsGroup` and `fsGroup` unset, so that the platform assigns them. Set
+                  this on OpenShift. The platform must assign an `fsGroup`. Default: all three are 65532.
                 type: boolean
               podDisruptionBudget:
                 default:
@@ -1799,32 +2716,41 @@ spec:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: Annotations. The prefixes `quorate.dev/` and `app.kubernetes.io/` are reserved.
+                    description: Annotations. The prefix `quorate.dev/` is reserved.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
-                    - message: reserved prefix
-                      rule: >-
-                        self.all(k, !k.startsWith('quorate.dev/') &&
-                        !k.startsWith('app.kubernetes.io/'))
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
+                    - message: the operator reserves the prefix quorate.dev/
+                      rule: self.all(k, !k.startsWith('quorate.dev/'))
                   labels:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: Labels. The prefixes `quorate.dev/` and `app.kubernetes.io/` are reserved.
+                    description: Labels. The operator's own labels are reserved.
                     maxProperties: 64
                     type: object
                     x-kubernetes-validations:
-                    - message: reserved prefix
-                      rule: >-
-                        self.all(k, !k.startsWith('quorate.dev/') &&
-                        !k.startsWith('app.kubernetes.io/'))
                     - message: >-
                         a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
                         and ends with a letter or digit
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
+                    - message: >-
+                        the operator reserves the prefix quorate.dev/ and the labels
+                        app.kubernetes.io/component, app.kubernetes.io/instance, app.kubernetes.io/managed-by,
+                        app.kubernetes.io/name, app.kubernetes.io/part-of
+                      rule: >-
+                        self.all(k, !k.startsWith('quorate.dev/') && !(k in
+                        ['app.kubernetes.io/component','app.kubernetes.io/instance','app.kubernetes.io/managed-by','app.kubernetes.io/name','app.kubernetes.io/part-of']))
                 type: object
               podSecurityContext:
                 description: |-
@@ -1949,6 +2875,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration above zero, as in 15m or 1h30m
+                      rule: self.matches('[1-9]')
                 type: object
               repair:
                 default:
@@ -1988,6 +2917,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration above zero, as in 15m or 1h30m
+                      rule: self.matches('[1-9]')
                   lostVolume:
                     default: Replace
                     description: "Action when a member's volume is deleted, empty or of another member. Default: `Replace`."
@@ -2039,18 +2971,24 @@ spec:
                     type: array
                   limits:
                     additionalProperties:
+                      pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                       x-kubernetes-int-or-string: true
                     maxProperties: 64
                     type: object
                   requests:
                     additionalProperties:
+                      pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
                       x-kubernetes-int-or-string: true
                     maxProperties: 64
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - message: a request is more than its limit; raise the limit, or ask for less
-                  rule: "!has(self.requests) || !has(self.limits) || ['cpu', 'memory'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)"
+                  rule: "!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)"
+                - message: >-
+                    the memory limit is below 1Mi; write mebibytes as in 512Mi, because 512m is
+                    half a byte
+                  rule: "!has(self.limits) || !('memory' in self.limits) || string(self.limits['memory']) == '0' || !quantity(string(self.limits['memory'])).isLessThan(quantity('1Mi'))"
               scheduling:
                 default: {}
                 description: Scheduling of the members' pods.
@@ -2567,6 +3505,10 @@ spec:
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                   priorityClassName:
                     description: Priority class of the pods.
                     maxLength: 253
@@ -2680,6 +3622,11 @@ spec:
                     description: Annotations of the Service.
                     maxProperties: 64
                     type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                   externalTrafficPolicy:
                     default: Cluster
                     description: |-
@@ -2689,11 +3636,63 @@ spec:
                     - Cluster
                     - Local
                     type: string
+                  ipFamilyPolicy:
+                    description: IP families of a Service.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    nullable: true
+                    type: string
+                  labels:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: Labels added to the Service. The operator's own labels are reserved.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
+                    - message: >-
+                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
+                        and ends with a letter or digit
+                      rule: >-
+                        self.all(k,
+                        self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: >-
+                        the operator reserves the prefix quorate.dev/ and the labels
+                        app.kubernetes.io/component, app.kubernetes.io/instance, app.kubernetes.io/managed-by,
+                        app.kubernetes.io/name, app.kubernetes.io/part-of
+                      rule: >-
+                        self.all(k, !k.startsWith('quorate.dev/') && !(k in
+                        ['app.kubernetes.io/component','app.kubernetes.io/instance','app.kubernetes.io/managed-by','app.kubernetes.io/name','app.kubernetes.io/part-of']))
                   loadBalancerClass:
                     description: Class of the load balancer. Needs type `LoadBalancer`.
                     maxLength: 253
                     nullable: true
                     type: string
+                  loadBalancerSourceRanges:
+                    description: |-
+                      Client address ranges that the load balancer admits, as in `10.0.0.0/8`. Needs type
+                      `LoadBalancer`. Default: any.
+                    items:
+                      maxLength: 43
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-validations:
+                    - message: each entry must be an address range, as in 10.0.0.0/8
+                      rule: self.all(r, isCIDR(r))
+                  nodePort:
+                    description: "Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns one."
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   type:
                     default: ClusterIP
                     description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`. Default: `ClusterIP`."
@@ -2708,11 +3707,783 @@ spec:
                   rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
                 - message: externalTrafficPolicy Local needs type NodePort or LoadBalancer
                   rule: self.externalTrafficPolicy == 'Cluster' || self.type != 'ClusterIP'
+                - message: nodePort needs type NodePort or LoadBalancer
+                  rule: "!has(self.nodePort) || self.type != 'ClusterIP'"
+                - message: loadBalancerSourceRanges needs type LoadBalancer
+                  rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
               serviceAccountName:
                 description: "ServiceAccount of the members' pods. Its token is not mounted. Default: one is created."
                 maxLength: 253
                 nullable: true
                 type: string
+              sidecars:
+                description: |-
+                  Containers that run alongside the member. A member receives no client traffic while one of
+                  its sidecars is not ready.
+                items:
+                  properties:
+                    args:
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 64
+                      type: array
+                    command:
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 64
+                      type: array
+                    env:
+                      items:
+                        properties:
+                          name:
+                            maxLength: 1024
+                            type: string
+                          value:
+                            maxLength: 1024
+                            type: string
+                          valueFrom:
+                            properties:
+                              configMapKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - key
+                                - name
+                                type: object
+                              fieldRef:
+                                properties:
+                                  apiVersion:
+                                    maxLength: 1024
+                                    type: string
+                                  fieldPath:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - fieldPath
+                                type: object
+                              fileKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                  path:
+                                    maxLength: 1024
+                                    type: string
+                                  volumeName:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - key
+                                - path
+                                - volumeName
+                                type: object
+                              resourceFieldRef:
+                                properties:
+                                  containerName:
+                                    maxLength: 1024
+                                    type: string
+                                  divisor:
+                                    nullable: true
+                                    x-kubernetes-int-or-string: true
+                                  resource:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - resource
+                                type: object
+                              secretKeyRef:
+                                properties:
+                                  key:
+                                    maxLength: 1024
+                                    type: string
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  optional:
+                                    type: boolean
+                                required:
+                                - key
+                                - name
+                                type: object
+                            type: object
+                        required:
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    envFrom:
+                      items:
+                        properties:
+                          configMapRef:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              optional:
+                                type: boolean
+                            required:
+                            - name
+                            type: object
+                          prefix:
+                            maxLength: 1024
+                            type: string
+                          secretRef:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              optional:
+                                type: boolean
+                            required:
+                            - name
+                            type: object
+                        type: object
+                      maxItems: 64
+                      type: array
+                    image:
+                      maxLength: 1024
+                      type: string
+                    imagePullPolicy:
+                      maxLength: 1024
+                      type: string
+                    lifecycle:
+                      properties:
+                        postStart:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    maxLength: 1024
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        maxLength: 1024
+                                        type: string
+                                      value:
+                                        maxLength: 1024
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  maxItems: 64
+                                  type: array
+                                path:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                scheme:
+                                  maxLength: 1024
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            sleep:
+                              properties:
+                                seconds:
+                                  format: int64
+                                  type: integer
+                              required:
+                              - seconds
+                              type: object
+                            tcpSocket:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                          type: object
+                        preStop:
+                          properties:
+                            exec:
+                              properties:
+                                command:
+                                  items:
+                                    maxLength: 1024
+                                    type: string
+                                  maxItems: 64
+                                  type: array
+                              type: object
+                            httpGet:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                httpHeaders:
+                                  items:
+                                    properties:
+                                      name:
+                                        maxLength: 1024
+                                        type: string
+                                      value:
+                                        maxLength: 1024
+                                        type: string
+                                    required:
+                                    - name
+                                    - value
+                                    type: object
+                                  maxItems: 64
+                                  type: array
+                                path:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                                scheme:
+                                  maxLength: 1024
+                                  type: string
+                              required:
+                              - port
+                              type: object
+                            sleep:
+                              properties:
+                                seconds:
+                                  format: int64
+                                  type: integer
+                              required:
+                              - seconds
+                              type: object
+                            tcpSocket:
+                              properties:
+                                host:
+                                  maxLength: 1024
+                                  type: string
+                                port:
+                                  x-kubernetes-int-or-string: true
+                              required:
+                              - port
+                              type: object
+                          type: object
+                        stopSignal:
+                          maxLength: 1024
+                          type: string
+                      type: object
+                    livenessProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    name:
+                      maxLength: 1024
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                      type: string
+                    ports:
+                      items:
+                        properties:
+                          containerPort:
+                            format: int32
+                            type: integer
+                          hostIP:
+                            maxLength: 1024
+                            type: string
+                          hostPort:
+                            format: int32
+                            type: integer
+                          name:
+                            maxLength: 1024
+                            type: string
+                          protocol:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - containerPort
+                        type: object
+                      maxItems: 64
+                      type: array
+                    readinessProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    resizePolicy:
+                      items:
+                        properties:
+                          resourceName:
+                            maxLength: 1024
+                            type: string
+                          restartPolicy:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - resourceName
+                        - restartPolicy
+                        type: object
+                      maxItems: 64
+                      type: array
+                    resources:
+                      properties:
+                        claims:
+                          items:
+                            properties:
+                              name:
+                                maxLength: 1024
+                                type: string
+                              request:
+                                maxLength: 1024
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 64
+                          type: array
+                        limits:
+                          additionalProperties:
+                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 64
+                          type: object
+                        requests:
+                          additionalProperties:
+                            pattern: ^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 64
+                          type: object
+                      type: object
+                    restartPolicy:
+                      maxLength: 1024
+                      type: string
+                    restartPolicyRules:
+                      items:
+                        properties:
+                          action:
+                            maxLength: 1024
+                            type: string
+                          exitCodes:
+                            properties:
+                              operator:
+                                maxLength: 1024
+                                type: string
+                              values:
+                                items:
+                                  format: int32
+                                  type: integer
+                                maxItems: 64
+                                type: array
+                            required:
+                            - operator
+                            type: object
+                        required:
+                        - action
+                        type: object
+                      maxItems: 64
+                      type: array
+                    securityContext:
+                      properties:
+                        allowPrivilegeEscalation:
+                          type: boolean
+                        appArmorProfile:
+                          properties:
+                            localhostProfile:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - type
+                          type: object
+                        capabilities:
+                          properties:
+                            add:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                            drop:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        privileged:
+                          type: boolean
+                        procMount:
+                          maxLength: 1024
+                          type: string
+                        readOnlyRootFilesystem:
+                          type: boolean
+                        runAsGroup:
+                          format: int64
+                          type: integer
+                        runAsNonRoot:
+                          type: boolean
+                        runAsUser:
+                          format: int64
+                          type: integer
+                        seLinuxOptions:
+                          properties:
+                            level:
+                              maxLength: 1024
+                              type: string
+                            role:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                            user:
+                              maxLength: 1024
+                              type: string
+                          type: object
+                        seccompProfile:
+                          properties:
+                            localhostProfile:
+                              maxLength: 1024
+                              type: string
+                            type:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - type
+                          type: object
+                        windowsOptions:
+                          properties:
+                            gmsaCredentialSpec:
+                              maxLength: 1024
+                              type: string
+                            gmsaCredentialSpecName:
+                              maxLength: 1024
+                              type: string
+                            hostProcess:
+                              type: boolean
+                            runAsUserName:
+                              maxLength: 1024
+                              type: string
+                          type: object
+                      type: object
+                    startupProbe:
+                      properties:
+                        exec:
+                          properties:
+                            command:
+                              items:
+                                maxLength: 1024
+                                type: string
+                              maxItems: 64
+                              type: array
+                          type: object
+                        failureThreshold:
+                          format: int32
+                          type: integer
+                        grpc:
+                          properties:
+                            port:
+                              format: int32
+                              type: integer
+                            service:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        httpGet:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            httpHeaders:
+                              items:
+                                properties:
+                                  name:
+                                    maxLength: 1024
+                                    type: string
+                                  value:
+                                    maxLength: 1024
+                                    type: string
+                                required:
+                                - name
+                                - value
+                                type: object
+                              maxItems: 64
+                              type: array
+                            path:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                            scheme:
+                              maxLength: 1024
+                              type: string
+                          required:
+                          - port
+                          type: object
+                        initialDelaySeconds:
+                          format: int32
+                          type: integer
+                        periodSeconds:
+                          format: int32
+                          type: integer
+                        successThreshold:
+                          format: int32
+                          type: integer
+                        tcpSocket:
+                          properties:
+                            host:
+                              maxLength: 1024
+                              type: string
+                            port:
+                              x-kubernetes-int-or-string: true
+                          required:
+                          - port
+                          type: object
+                        terminationGracePeriodSeconds:
+                          format: int64
+                          type: integer
+                        timeoutSeconds:
+                          format: int32
+                          type: integer
+                      type: object
+                    stdin:
+                      type: boolean
+                    stdinOnce:
+                      type: boolean
+                    terminationMessagePath:
+                      maxLength: 1024
+                      type: string
+                    terminationMessagePolicy:
+                      maxLength: 1024
+                      type: string
+                    tty:
+                      type: boolean
+                    volumeDevices:
+                      items:
+                        properties:
+                          devicePath:
+                            maxLength: 1024
+                            type: string
+                          name:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - devicePath
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    volumeMounts:
+                      items:
+                        properties:
+                          mountPath:
+                            maxLength: 1024
+                            type: string
+                          mountPropagation:
+                            maxLength: 1024
+                            type: string
+                          name:
+                            maxLength: 1024
+                            type: string
+                          readOnly:
+                            type: boolean
+                          recursiveReadOnly:
+                            maxLength: 1024
+                            type: string
+                          subPath:
+                            maxLength: 1024
+                            type: string
+                          subPathExpr:
+                            maxLength: 1024
+                            type: string
+                        required:
+                        - mountPath
+                        - name
+                        type: object
+                      maxItems: 64
+                      type: array
+                    workingDir:
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - image
+                  - name
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               storage:
                 default:
                   accessMode: ReadWriteOnce
@@ -2728,20 +4499,61 @@ spec:
                     - ReadWriteOnce
                     - ReadWriteOncePod
                     type: string
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: Annotations added to the PVCs. The prefix `quorate.dev/` is reserved.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
+                    - message: the operator reserves the prefix quorate.dev/
+                      rule: self.all(k, !k.startsWith('quorate.dev/'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: Labels added to the PVCs. The operator's own labels are reserved.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
+                        '_' and '.'
+                      rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
+                    - message: >-
+                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
+                        and ends with a letter or digit
+                      rule: >-
+                        self.all(k,
+                        self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
+                    - message: >-
+                        the operator reserves the prefix quorate.dev/ and the labels
+                        app.kubernetes.io/component, app.kubernetes.io/instance, app.kubernetes.io/managed-by,
+                        app.kubernetes.io/name, app.kubernetes.io/part-of
+                      rule: >-
+                        self.all(k, !k.startsWith('quorate.dev/') && !(k in
+                        ['app.kubernetes.io/component','app.kubernetes.io/instance','app.kubernetes.io/managed-by','app.kubernetes.io/name','app.kubernetes.io/part-of']))
                   size:
                     default: 8Gi
                     description: |-
                       Size of each volume, as in `8Gi`, at least 64Mi. It can be increased, if the StorageClass
-                      allows it. Default: `8Gi`. Default: `8Gi`.
+                      allows it. Default: `8Gi`.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
                     - message: not a size of at least 64Mi
-                      rule: isQuantity(self) && quantity(self).compareTo(quantity('64Mi')) >= 0
+                      rule: >-
+                        self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) &&
+                        quantity(self).compareTo(quantity('64Mi')) >= 0
                   storageClassName:
                     description: |-
-                      Name of the StorageClass. Immutable. Default: the default StorageClass; `""` disables
-                      dynamic provisioning.
+                      Name of the StorageClass. If it changes, the operator replaces the members one at a time.
+                      Default: the default StorageClass; `""` disables dynamic provisioning.
                     maxLength: 253
                     nullable: true
                     type: string
@@ -2763,12 +4575,6 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: >-
-                    storageClassName cannot be changed; if no volume came of it, delete the
-                    KvCluster and create it again
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
                 - message: >-
                     accessMode cannot be changed; if no volume came of it, delete the KvCluster and
                     create it again
@@ -2821,6 +4627,22 @@ spec:
                         maxLength: 32
                         pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                         type: string
+                      extraNames:
+                        description: |-
+                          Additional DNS names and IP addresses in the server certificate, such as those of a load
+                          balancer. Needs mode `OperatorManaged` or `CertManager`. A change restarts no member.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            each entry must be an IP address or a lower-case DNS name, without a scheme or
+                            a port
+                          rule: >-
+                            self.all(n, isIP(n) ||
+                            n.matches('^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$'))
                       issuerRef:
                         description: The cert-manager issuer. Required with mode `CertManager`.
                         nullable: true
@@ -2894,6 +4716,10 @@ spec:
                       rule: >-
                         self.mode != 'OperatorManaged' || !(has(self.secretName) ||
                         has(self.caSecretName) || has(self.issuerRef))
+                    - message: duration must be at least 10m, and at least 1h with mode CertManager
+                      rule: "self.duration.matches('[1-9].*[dw]') || duration(self.duration) >= duration(self.mode == 'CertManager' ? '1h' : '10m')"
+                    - message: extraNames needs mode OperatorManaged or CertManager
+                      rule: "!has(self.extraNames) || size(self.extraNames) == 0 || self.mode in ['OperatorManaged', 'CertManager']"
                   peer:
                     default:
                       duration: 2160h
@@ -2969,6 +4795,8 @@ spec:
                       rule: >-
                         self.mode != 'OperatorManaged' || !(has(self.secretName) ||
                         has(self.caSecretName) || has(self.issuerRef))
+                    - message: duration must be at least 10m, and at least 1h with mode CertManager
+                      rule: "self.duration.matches('[1-9].*[dw]') || duration(self.duration) >= duration(self.mode == 'CertManager' ? '1h' : '10m')"
                 type: object
               update:
                 default:
@@ -2997,6 +4825,9 @@ spec:
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
                     type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration above zero, as in 15m or 1h30m
+                      rule: self.matches('[1-9]')
                   strategy:
                     default: RollingLeaderLast
                     description: |-
@@ -3023,7 +4854,14 @@ spec:
                 (!has(self.clusterDomain) || self.clusterDomain == oldSelf.clusterDomain)
             - message: clientSecrets needs tls.client.mode OperatorManaged
               rule: "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'"
+            - message: each init container and sidecar needs a unique name other than quorate
+              rule: >-
+                (!has(self.sidecars) || self.sidecars.all(c, c.name != 'quorate')) &&
+                (!has(self.initContainers) || self.initContainers.all(c, c.name != 'quorate' &&
+                (!has(self.sidecars) || self.sidecars.all(s, s.name != c.name))))
           status:
+            default:
+              observedGeneration: -1
             description: The state of a cluster as last read, and the operator's records.
             nullable: true
             properties:
@@ -3702,6 +5540,12 @@ spec:
             int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])
         - message: bootstrap cannot be changed once the cluster exists
           rule: "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)"
+        - message: spec.clientSecrets names one of the operator's own Secrets; choose another name
+          optionalOldSelf: true
+          rule: >-
+            oldSelf.hasValue() || !has(self.spec.clientSecrets) ||
+            self.spec.clientSecrets.all(s, s.format == 'ClusterAPI' ||
+            ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, s.name != self.metadata.name + '-' + own))
     selectableFields:
     - jsonPath: .spec.version
     served: true

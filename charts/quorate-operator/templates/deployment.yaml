@@ -17,7 +17,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "quorate.labels" . | nindent 8 }}
+        {{- /* Without the chart label, so that a new chart version alone restarts nothing. */}}
+        {{- omit (include "quorate.labels" . | fromYaml) "helm.sh/chart" | toYaml | nindent 8 }}
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -56,7 +56,8 @@ tests:
       - equal:
           path: rules
           value:
-            - {apiGroups: [''], resources: [nodes, persistentvolumes], verbs: [get]}
+            - {apiGroups: [''], resources: [nodes], verbs: [get, list]}
+            - {apiGroups: [''], resources: [persistentvolumes], verbs: [get]}
             - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get]}
   - it: may touch only its own Lease
     documentIndex: 4
