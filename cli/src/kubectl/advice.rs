@@ -1,168 +1,171 @@
-//! What to do, for each reason of a condition: `docs/troubleshooting.md` in a sentence and a
-//! command. `{name}`, `{pod}` and `{-n}` stand for the cluster, a pod that is not ready, and the
-//! namespace.
+//! Looks up the remedy for a condition in `advice.yaml`.
+//!
+//! The same table produces the entries of `docs/troubleshooting.md`, so that the plugin and the
+//! manual cannot disagree.
 
-use Kind::{Awaited, Chosen, Wrong};
+use std::sync::LazyLock;
 
-/// The worst first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+use serde::{Deserialize, Serialize};
+
+/// How much attention a reason needs. The most urgent kind comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub enum Kind {
-    Wrong,
-    /// It passes by itself.
-    Awaited,
-    /// The spec asks for it.
-    Chosen,
+    /// The user has to act.
+    Problem,
+    /// The operator waits for something else, which may need the user if it lasts.
+    Pending,
+    /// The operator is working.
+    Progress,
+    /// The spec requests this state.
+    Requested,
+    Healthy,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct Advice {
-    pub kind: Kind,
-    pub text: &'static str,
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Remedy {
+    /// A phrase that the condition's message must contain.
+    when: Option<String>,
+    text: String,
+    #[serde(default)]
+    commands: Vec<String>,
 }
 
-/// Reasons that say that all is well.
-pub const QUIET: [&str; 7] = [
-    "AllReady",
-    "Idle",
-    "NotStalled",
-    "Serving",
-    "QuorumPresent",
-    "Ready",
-    "Disabled",
-];
-
-pub const UNKNOWN: &str =
-    "Do: this reason is newer than this program. See the operator's docs/troubleshooting.md.";
-
-pub const UNSEEN: &str = "The operator has not seen the newest spec. If that stays, check that the operator runs:\n  \
-    kubectl get pods -A -l app.kubernetes.io/name=quorate-operator";
-
-/// `None` when there is nothing to say.
-pub fn of(reason: &str) -> Option<Advice> {
-    let row = ADVICE
-        .iter()
-        .find(|(_, reasons, _)| reasons.split(' ').any(|it| it == reason));
-    let (kind, _, text) = *row.unwrap_or(&(Wrong, "", UNKNOWN));
-    (!QUIET.contains(&reason)).then_some(Advice { kind, text })
+impl Remedy {
+    /// Returns the text and the indented commands, with placeholders.
+    pub fn template(&self) -> String {
+        let commands = self.commands.iter().map(|it| format!("\n  {it}"));
+        self.text.clone() + &String::from_iter(commands)
+    }
 }
 
-#[rustfmt::skip]
-const ADVICE: &[(Kind, &str, &str)] = &[
-    (Wrong, "MemberNotReady",
-        "Do: a member that has restarted needs a moment. If it stays, read why:\n  \
-         kubectl describe pod {pod} {-n}\n  \
-         kubectl quorate logs {pod} {-n}"),
-    (Wrong, "Unschedulable Pending",
-        "Do: make room on a node, or ask for less in spec.resources and spec.scheduling:\n  \
-         kubectl describe pod {pod} {-n}"),
-    (Wrong, "VolumePending VolumeMissing",
-        "Do: check that the StorageClass exists and has room:\n  \
-         kubectl describe pvc data-{pod} {-n}"),
-    (Wrong, "ImagePullFailed",
-        "Do: correct spec.image or spec.version, or give the nodes the image:\n  \
-         kubectl describe pod {pod} {-n}"),
-    (Wrong, "FailedCreate",
-        "Do: make room in the quota, or satisfy the policy. Kubernetes then tries again:\n  \
-         kubectl describe statefulset {name} {-n}"),
-    (Wrong, "NoSpace",
-        "Do: raise spec.storage.size or spec.quotaBackendBytes, which restarts nobody; or \
-         delete keys and compact. What takes the room:\n  \
-         kubectl quorate du -k {name} {-n}"),
-    (Wrong, "CertificatesRefused PeerCANotShared",
-        "Do: put the authorities of all certificates of peers into ca.crt of each of their \
-         Secrets, or set spec.tls.peer back."),
-    (Wrong, "CrashLooping",
-        "Do: read its last words. If it refuses its data directory, replace it:\n  \
-         kubectl quorate logs {pod} --previous {-n}\n  \
-         kubectl quorate replace {pod} {-n}"),
-    (Wrong, "PodStuckTerminating",
-        "Do: bring its node back. If that is off for good, delete the Node object, and the \
-         pod starts elsewhere."),
-    (Wrong, "StepFailed",
-        "Do: remove what Kubernetes objects to: a policy, a quota, a missing right. The step \
-         is retried every half minute."),
-    (Wrong, "InvalidSpec SettingsRefused",
-        "Do: correct the field that is named. Until then the last good values stay in force:\n  \
-         kubectl edit kvc {name} {-n}"),
-    (Wrong, "ForeignChange",
-        "Do: remove the member that somebody added by hand:\n  \
-         kubectl quorate member remove ID -k {name} {-n}"),
-    (Wrong, "WouldLoseQuorum",
-        "Do: heal the members that are not ready; the change then goes on by itself:\n  \
-         kubectl describe pod {pod} {-n}"),
-    (Wrong, "MemberLost",
-        "Do: if it is gone for good, have it replaced; an only member cannot be:\n  \
-         kubectl quorate replace {pod} {-n}"),
-    (Wrong, "LearnerStuck",
-        "Do: look at the pod, its disk and its network, or raise spec.repair.learnerDeadline. \
-         The next try comes by itself:\n  \
-         kubectl describe pod {pod} {-n}"),
-    (Wrong, "UpdateStalled",
-        "Do: read why it does not serve, and correct the spec or set it back:\n  \
-         kubectl quorate logs {pod} {-n}"),
-    (Wrong, "RecoveryRefused",
-        "Do: take the request off, and ask anew if it is still needed:\n  \
-         kubectl annotate kvc {name} {-n} quorate.dev/recover-quorum-\n  \
-         kubectl quorate recover-quorum {name} {-n}"),
-    (Wrong, "PasswordMissing",
-        "Do: create the Secret that is named:\n  \
-         kubectl create secret generic NAME {-n} --from-literal=password=…"),
-    (Wrong, "BootstrapLost",
-        "Do: if the cluster has never served, delete the KvCluster and create it again. If it \
-         may have, restore the volume of its first member."),
-    (Wrong, "AdoptionRequired",
-        "Do: run one of the two commands above: take the old data over, or delete it."),
-    (Wrong, "ClusterIDMismatch StaleVolume",
-        "Do: find out whose data that is. Nothing is formatted; if it is not needed, delete \
-         that claim:\n  \
-         kubectl get pvc {-n} -l app.kubernetes.io/instance={name}"),
-    (Wrong, "NoQuorum QuorumLost",
-        "Do: bring the pods and their nodes back, and delete no volume. Only if a majority is \
-         gone for good:\n  \
-         kubectl quorate recover-quorum {name} {-n}"),
-    (Wrong, "Unreachable",
-        "Do: first see to pods that do not run. Then check that the operator reaches the \
-         members (NetworkPolicy, DNS) and may read their Secrets:\n  \
-         kubectl get pods {-n} -l app.kubernetes.io/instance={name}"),
-    (Wrong, "VolumeDeleting",
-        "Do: do NOT restart these pods. The operator replaces them one by one; an only member \
-         needs spec.replicas raised to 3 first."),
-    (Wrong, "ResizeFailed",
-        "Do: make room in the storage, or set spec.storage.size to what can be had:\n  \
-         kubectl describe pvc data-{pod} {-n}"),
-    (Wrong, "NotExpandable",
-        "Do: set allowVolumeExpansion in the StorageClass, or set spec.storage.size back."),
-    (Wrong, "ExpansionUnknown",
-        "Do: let the operator read StorageClasses: rbac.clusterReads of its chart."),
-    (Wrong, "ShrinkRefused",
-        "Do: set spec.storage.size back; volumes cannot shrink."),
-    (Wrong, "NotInForce CertificatesMissing",
-        "Do: put certificates that are valid, and have the right names, into the Secret that \
-         is named. That needs no restart."),
-    (Wrong, "Expiring",
-        "Do: put a new certificate into the Secret that is named. If the operator issues it, \
-         look at spec.paused and at its log."),
-    (Wrong, "AuthorityReplaced",
-        "Do: give every application the new files of the Secret {name}-client-credentials."),
-    (Awaited, "WaitingForIssuer",
-        "Do: if this lasts more than a minute, create the Secret that is named, or ask \
-         cert-manager why it has not."),
-    (Awaited, "WaitingForMember SettingsPending",
-        "Do: wait; a kubelet brings new files within two minutes. A member that is down must \
-         come back first."),
-    (Awaited, "WaitingForClients",
-        "Do: have applications read the Secret {name}-client-credentials again within a day."),
-    (Awaited, "AuthPending",
-        "Do: wait some seconds. If it stays, correct what the message names in spec.auth."),
-    (Awaited, "Bootstrapping ScalingUp ScalingDown Repairing Updating Resizing Hibernating Deleting",
-        "Do: wait; the operator is at it:\n  \
-         kubectl get kvc {name} {-n} --watch"),
-    (Awaited, "Recovering",
-        "Do: wait. If a pod on a lost node is in the way, make sure that the node is off, and \
-         delete its Node object."),
-    (Chosen, "Paused",
-        "Do: set spec.paused to false when the operator is to go on. Until then nothing is \
-         repaired."),
-    (Chosen, "Hibernated",
-        "Do: set spec.hibernate to false to start the members again; their data is kept."),
-];
+#[derive(Debug, Deserialize)]
+struct Entry {
+    reasons: Vec<String>,
+    kind: Kind,
+    #[cfg(test)]
+    meaning: String,
+    #[serde(default)]
+    remedies: Vec<Remedy>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Section {
+    #[cfg(test)]
+    title: String,
+    entries: Vec<Entry>,
+}
+
+static TABLE: LazyLock<Vec<Section>> = LazyLock::new(|| {
+    serde_saphyr::from_str(include_str!("advice.yaml")).expect("the tests parse the table")
+});
+
+fn entries() -> impl Iterator<Item = &'static Entry> {
+    TABLE.iter().flat_map(|section| &section.entries)
+}
+
+/// Returns the kind of a reason and the template of its remedy, or `None` for a healthy state.
+pub fn of(reason: &str, message: &str) -> Option<(Kind, String)> {
+    let Some(entry) = entries().find(|entry| entry.reasons.iter().any(|it| it == reason)) else {
+        let text = "This plugin is older than the operator. Upgrade it, or look the reason up in \
+                    the operator's docs/troubleshooting.md.";
+        return Some((Kind::Problem, text.to_owned()));
+    };
+    let applies = |remedy: &&Remedy| remedy.when.as_ref().is_none_or(|it| message.contains(it));
+    Some((entry.kind, entry.remedies.iter().find(applies)?.template()))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::fmt::Write as _;
+
+    use quorate_support::shell;
+
+    use super::*;
+
+    const MARKER: &str = "<!-- The rest is generated from cli/src/kubectl/advice.yaml. -->\n";
+
+    /// Every reason that needs a remedy, with each phrase that selects one.
+    pub fn cases() -> Vec<(&'static str, &'static str)> {
+        let mut cases = Vec::new();
+        for entry in entries() {
+            for remedy in &entry.remedies {
+                let phrase = remedy.when.as_deref().unwrap_or_default();
+                cases.extend(entry.reasons.iter().map(|it| (it.as_str(), phrase)));
+            }
+        }
+        cases
+    }
+
+    fn for_the_manual(template: &str) -> String {
+        let text = template
+            .replace("{name}", "demo")
+            .replace("{pod}", "demo-1");
+        text.replace(" {-n}", "")
+    }
+
+    fn markdown(entry: &Entry) -> String {
+        let mut text = format!("\n### {}\n\n{}\n", entry.reasons.join(", "), entry.meaning);
+        for remedy in &entry.remedies {
+            let label = match (&remedy.when, entry.remedies.len()) {
+                (Some(phrase), _) => format!("If the message contains \"{phrase}\""),
+                (None, 1) => "What to do".to_owned(),
+                (None, _) => "Otherwise".to_owned(),
+            };
+            writeln!(text, "\n**{label}:** {}", remedy.text).unwrap();
+            if !remedy.commands.is_empty() {
+                writeln!(text, "\n```sh\n{}\n```", remedy.commands.join("\n")).unwrap();
+            }
+        }
+        for_the_manual(&text)
+    }
+
+    #[test]
+    fn the_manual_is_rendered_from_the_table() {
+        let path = shell::root().join("docs/troubleshooting.md");
+        let page = shell::read(&path).unwrap();
+        let mut rendered = page.split_once(MARKER).unwrap().0.to_owned() + MARKER;
+        for section in TABLE.iter() {
+            writeln!(rendered, "\n## {}", section.title).unwrap();
+            rendered.extend(section.entries.iter().map(markdown));
+        }
+        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+            std::fs::write(&path, &rendered).unwrap();
+        }
+        assert!(
+            shell::read(&path).unwrap() == rendered,
+            "docs/troubleshooting.md is out of date: run this test with UPDATE_GOLDENFILES=1"
+        );
+    }
+
+    #[test]
+    fn every_unhealthy_reason_has_a_default_remedy() {
+        for entry in entries() {
+            let has_default = entry.remedies.last().is_some_and(|it| it.when.is_none());
+            assert_eq!(has_default, entry.kind != Kind::Healthy, "{entry:?}");
+        }
+    }
+
+    #[test]
+    fn the_operator_uses_every_phrase_that_selects_a_remedy() {
+        let files = shell::files("operator/src", ".rs").unwrap();
+        let shipped = files.iter().filter(|it| !it.iter().any(|it| it == "tests"));
+        let source = String::from_iter(shipped.map(|path| shell::read(path).unwrap()));
+        let words = source.split_whitespace().filter(|word| *word != "\\");
+        let source = Vec::from_iter(words).join(" ");
+        for (reason, phrase) in cases() {
+            assert!(source.contains(phrase), "{reason}: {phrase}");
+        }
+    }
+
+    #[test]
+    fn the_remedy_follows_the_message() {
+        let remedy = |reason, message| of(reason, message).unwrap().1;
+        let switch = remedy("CertificatesRefused", "Set spec.hibernate to true, and");
+        assert!(switch.contains("quorate hibernate") && !switch.contains("ca.crt"));
+        let none = remedy("AdoptionRequired", "no volume of the cluster was found");
+        assert!(!none.contains("two commands"), "{none}");
+        let memory = remedy("QuorumLost", "Raise spec.resources.limits.memory.");
+        assert!(!memory.contains("recover-quorum"), "{memory}");
+    }
+}

@@ -1,9 +1,9 @@
-//! kubectl, and one KvCluster as it reads it.
+//! Runs kubectl, and reads and updates a KvCluster through it.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 
-use quorate_operator::{KvClusterStatus, MemberStatus};
+use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -64,12 +64,23 @@ impl Kubectl {
             .text(&[&["get", "--output=json"], args].concat())
             .await?;
         serde_json::from_str(&text)
-            .map_err(|why| Failure::refused(format!("kubectl printed no JSON: {why}")))
+            .map_err(|why| Failure::refused(format!("kubectl did not print JSON: {why}")))
+    }
+
+    /// Returns whether an operator Deployment is available, or `None` if the user may not list them.
+    pub async fn has_operator(&self) -> Option<bool> {
+        let selector = "--selector=app.kubernetes.io/name=quorate-operator";
+        let list = self
+            .get(&["deployments", "--all-namespaces", selector])
+            .await
+            .ok()?;
+        let mut deployments = list["items"].as_array()?.iter();
+        Some(deployments.any(|it| it["status"]["availableReplicas"].as_i64() > Some(0)))
     }
 }
 
 pub fn not_run(why: std::io::Error) -> Failure {
-    Failure::refused(format!("kubectl cannot be run: {why}. Put it on the PATH."))
+    Failure::refused(format!("cannot run kubectl: {why}. Add it to the PATH."))
 }
 
 #[derive(Clone, Debug)]
@@ -92,7 +103,7 @@ impl Cluster {
         let status: Option<KvClusterStatus> = serde_json::from_value(object["status"].clone())
             .map_err(|why| {
                 Failure::refused(format!(
-                    "its status cannot be read: {why}. Use the version of its operator."
+                    "cannot parse the KvCluster's status: {why}. Use the same version as the operator."
                 ))
             })?;
         Ok(Self {
@@ -104,7 +115,16 @@ impl Cluster {
         })
     }
 
-    /// Without a name: the only one.
+    /// Returns the clusters of all namespaces.
+    pub async fn all(kubectl: &Kubectl) -> Result<Vec<Self>, Failure> {
+        let list = kubectl.get(&[RESOURCE, "--all-namespaces"]).await?;
+        let objects = list["items"].as_array().into_iter().flatten();
+        objects
+            .map(|it| Self::of(kubectl.clone(), it.clone()))
+            .collect()
+    }
+
+    /// Without a name, returns the only cluster of the namespace.
     pub async fn find(kubectl: Kubectl, name: Option<String>) -> Result<Self, Failure> {
         if let Some(name) = name.or(kubectl.options.kvcluster.clone()) {
             let object = kubectl.get(&[&format!("{RESOURCE}/{name}")]).await?;
@@ -114,7 +134,7 @@ impl Cluster {
         match list["items"].as_array().map_or(&[][..], Vec::as_slice) {
             [only] => Self::of(kubectl, only.clone()),
             [] => Err(Failure::refused(
-                "there is no KvCluster in this namespace. `kubectl get kvc -A` lists all; name the namespace with -n.",
+                "there is no KvCluster in this namespace. List all with `kubectl quorate status -A`, and select a namespace with -n.",
             )),
             several => {
                 let names = several
@@ -122,7 +142,7 @@ impl Cluster {
                     .filter_map(|it| it["metadata"]["name"].as_str());
                 let names = Vec::from_iter(names).join(", ");
                 Err(Failure::usage(format!(
-                    "there are several KvClusters here: {names}. Name one with -k."
+                    "this namespace has several KvClusters: {names}. Select one with -k."
                 )))
             }
         }
@@ -139,7 +159,7 @@ impl Cluster {
                 Self::find(kubectl, Some(name)).await
             }
             _ => Err(Failure::usage(format!(
-                "{pod:?} is no pod of a member. Write it as NAME-0; `kubectl quorate status` lists them."
+                "{pod:?} is not a member's pod, such as NAME-0. `kubectl quorate status` lists the pods."
             ))),
         }
     }
@@ -152,7 +172,14 @@ impl Cluster {
         }
     }
 
+    /// Returns a condition if it is true.
+    pub fn condition(&self, type_: &str) -> Option<&ConditionStatus> {
+        let mut conditions = self.status.conditions.iter();
+        conditions.find(|it| it.type_ == type_ && it.status == "True")
+    }
+
     pub fn member(&self, pod: &str) -> Result<&MemberStatus, Failure> {
+        self.check_awake()?;
         let found = self
             .status
             .members
@@ -160,7 +187,7 @@ impl Cluster {
             .find(|it| it.pod == pod && it.member_id.is_some());
         found.ok_or_else(|| {
             Failure::refused(format!(
-                "{} has no member in a pod {pod}. See `kubectl quorate status`.",
+                "{} has no member in pod {pod}. See `kubectl quorate status`.",
                 self.name
             ))
         })
@@ -175,6 +202,7 @@ impl Cluster {
 
     /// The leader's, or else that of a member that serves, or at least answers.
     pub fn best_pod(&self) -> Result<&str, Failure> {
+        self.check_awake()?;
         let members = self.status.members.iter();
         let best = members.max_by_key(|it| (it.ready, self.leads(it), it.version.is_some()));
         let none = || {
@@ -209,26 +237,59 @@ impl Cluster {
         not_run(command.args(flags.split(' ')).as_std_mut().exec())
     }
 
-    /// Asks the operator for something.
-    pub async fn annotate(
-        &self,
-        annotation: &str,
-        value: &str,
-        what_follows: &str,
-    ) -> Result<(), Failure> {
-        if self.object["spec"]["paused"] == true {
-            return Err(Failure::refused(
-                "spec.paused is true, so the operator would do nothing. Nothing was asked.",
-            ));
-        }
+    /// Sends the operator a request in an annotation, and prints what happens next.
+    pub async fn annotate(&self, annotation: &str, value: &str, next: &str) -> Result<(), Failure> {
+        self.check_unpaused()?;
         let request = format!("{annotation}={value}");
         self.kubectl
             .text(&["annotate", "--overwrite", RESOURCE, &self.name, &request])
             .await?;
+        self.print_request(&request, next);
+        Ok(())
+    }
+
+    /// Sets `spec.hibernate`, and prints what happens next.
+    pub async fn set_hibernate(&self, hibernate: bool, next: &str) -> Result<(), Failure> {
+        self.check_unpaused()?;
+        let patch = serde_json::json!({"spec": {"hibernate": hibernate}}).to_string();
+        self.kubectl
+            .text(&[
+                "patch",
+                RESOURCE,
+                &self.name,
+                "--type=merge",
+                "--patch",
+                &patch,
+            ])
+            .await?;
+        self.print_request(&format!("spec.hibernate={hibernate}"), next);
+        Ok(())
+    }
+
+    /// Fails if the members are stopped, because the operator cannot act on them then.
+    pub fn check_awake(&self) -> Result<(), Failure> {
+        if self.object["spec"]["hibernate"] != true {
+            return Ok(());
+        }
+        let (name, namespace) = (&self.name, &self.namespace);
+        Err(Failure::refused(format!(
+            "{name} is hibernated. Start it first: kubectl quorate wake {name} -n {namespace}"
+        )))
+    }
+
+    fn check_unpaused(&self) -> Result<(), Failure> {
+        if self.object["spec"]["paused"] != true {
+            return Ok(());
+        }
+        Err(Failure::refused(
+            "spec.paused is true, so the operator would ignore the request. Set it to false first.",
+        ))
+    }
+
+    fn print_request(&self, request: &str, next: &str) {
         println!(
-            "Asked for {request}\n{what_follows}\nFollow it: kubectl quorate status {} -n {}",
+            "Set {request}\n{next}\nTo follow the progress: kubectl quorate status {} -n {}",
             self.name, self.namespace
         );
-        Ok(())
     }
 }

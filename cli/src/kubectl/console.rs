@@ -1,7 +1,7 @@
-//! The console of a member on a local port, for a browser that has no certificate.
+//! Serves a member's console on a local port, for a browser that has no client certificate.
 //!
-//! Whoever gets through here has the rights of that certificate. So it takes the ticket in the
-//! printed link, which no other user of this machine and no other page knows.
+//! Every request that passes gets the certificate's permissions. The port therefore requires the
+//! ticket from the printed link, which other local users and other web pages do not know.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,11 +31,14 @@ struct Gate {
 pub async fn serve(cluster: &Cluster, port: u16) -> Result<(), Failure> {
     if cluster.object["spec"]["console"] == "Disabled" {
         return Err(Failure::refused(
-            "spec.console is Disabled. Set it to Enabled or ReadOnly; that restarts no member.",
+            "spec.console is Disabled. Set it to Enabled or ReadOnly, which restarts no member.",
         ));
     }
-    let unheard =
-        |why| Failure::refused(format!("port {port}: {why}. Choose another with --port."));
+    let unheard = |why| {
+        Failure::refused(format!(
+            "cannot listen on port {port}: {why}. Choose another with --port."
+        ))
+    };
     let listener = TcpListener::bind(("127.0.0.1", port))
         .await
         .map_err(unheard)?;
@@ -50,7 +53,7 @@ pub async fn serve(cluster: &Cluster, port: u16) -> Result<(), Failure> {
         ticket,
     });
     println!(
-        "The console of {pod}, until Ctrl-C:\nhttp://{address}/console/?ticket={}",
+        "Serving the console of {pod} until Ctrl-C:\nhttp://{address}/console/?ticket={}",
         gate.ticket
     );
     loop {
@@ -109,7 +112,7 @@ impl Gate {
         answer.unwrap_or_else(|_| {
             refusal(
                 StatusCode::BAD_GATEWAY,
-                "the member does not answer; a change may have happened",
+                "the member did not respond, so it is unknown whether the request was applied",
             )
         })
     }

@@ -1,11 +1,12 @@
-//! `kubectl quorate`: this program under the name `kubectl-quorate`.
+//! `kubectl quorate`: this binary acts as a kubectl plugin when it is named `kubectl-quorate`.
 //!
-//! It reaches Kubernetes by running kubectl, which is there, and knows every way to log in. It
-//! writes nothing but the annotations of `docs/operate.md`: the operator does the rest.
+//! The plugin runs kubectl for every request, so it supports every way to log in that kubectl does.
+//! It writes only annotations and `spec.hibernate`. The operator makes all other changes.
 
 mod advice;
 mod cluster;
 mod console;
+mod health;
 mod options;
 mod report;
 mod requests;
@@ -26,7 +27,7 @@ use crate::commands::{shell, up::stop_signals};
 use crate::failure::Failure;
 use options::Options;
 
-/// Look after the KvClusters of a Kubernetes cluster.
+/// Inspect and operate KvClusters.
 #[derive(Debug, Parser)]
 #[command(
     name = "kubectl quorate",
@@ -35,13 +36,13 @@ use options::Options;
     arg_required_else_help = true,
     max_term_width = 100,
     after_help = "\
-Every verb of `quorate` that talks to a cluster works too, through a forwarded port and with the \
-cluster's certificate: shell, ls, get, put, watch, member list and the others.
+Every client command of `quorate` also works, such as shell, ls, get, put, watch and member list. \
+The plugin forwards a port and uses the cluster's client certificate.
 
 Examples:
-  kubectl quorate status                  healthy or not, and what to do
-  kubectl quorate console -n data         the web console
-  kubectl quorate ls /registry/ -k demo   in a namespace with several clusters
+  kubectl quorate status                  show the health and what to do
+  kubectl quorate console -n data         open the web console
+  kubectl quorate ls /registry/ -k demo   select one of several clusters
   kubectl quorate replace demo-1"
 )]
 struct Plugin {
@@ -70,8 +71,8 @@ struct Named {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Say on one screen whether it is healthy, what is awaited, and what to do.
-    Status(Named),
+    /// Show the cluster's health, its problems and their remedies.
+    Status(status::Options),
     /// Serve the web console on this machine, until Ctrl-C.
     Console {
         #[command(flatten)]
@@ -84,32 +85,36 @@ enum Verb {
     Logs {
         /// The KvCluster, or one of its pods.
         name: Option<String>,
-        /// Go on printing.
+        /// Stream new log lines.
         #[arg(long, short = 'f')]
         follow: bool,
-        /// Those of the process before, after a crash.
+        /// Print the logs of the previous container, after a crash.
         #[arg(long, short = 'p')]
         previous: bool,
-        /// Lines of each member.
+        /// The number of lines per member.
         #[arg(long, default_value_t = 100)]
         tail: u32,
     },
-    /// Have all members restarted, one by one, the leader last.
+    /// Restart all members one by one, the leader last.
     Restart(Named),
-    /// Have a member replaced by a new one on an empty volume.
+    /// Stop all members and keep their volumes.
+    Hibernate(Named),
+    /// Start the members of a hibernated cluster.
+    Wake(Named),
+    /// Replace a member with a new one on an empty volume.
     Replace {
-        /// Its pod.
+        /// The member's pod.
         pod: String,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
     },
-    /// Have a member made the leader.
+    /// Make a member the leader.
     TransferLeader {
-        /// Its pod.
+        /// The member's pod.
         pod: String,
     },
-    /// Make one survivor the cluster after a majority is lost; shows what that loses, and asks.
+    /// Rebuild the cluster from one member after a majority is permanently lost.
     RecoverQuorum {
         #[command(flatten)]
         named: Named,
@@ -120,7 +125,7 @@ enum Verb {
     Report {
         #[command(flatten)]
         named: Named,
-        /// The file to make; it must not exist.
+        /// The file to create. It must not exist.
         #[arg(long, default_value = "quorate-report.json")]
         file: PathBuf,
     },
@@ -156,7 +161,7 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
     let kubectl = Kubectl::new(options);
     match verb {
         Verb::Client(words) => return client(kubectl, &words).await,
-        Verb::Status(named) => return status::run(&Cluster::find(kubectl, named.name).await?),
+        Verb::Status(options) => return status::run(kubectl, options).await,
         Verb::Logs {
             name,
             follow,
@@ -178,6 +183,10 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
         Verb::Restart(named) => {
             requests::restart(&Cluster::find(kubectl, named.name).await?).await?
         }
+        Verb::Hibernate(named) => {
+            requests::hibernate(&Cluster::find(kubectl, named.name).await?).await?
+        }
+        Verb::Wake(named) => requests::wake(&Cluster::find(kubectl, named.name).await?).await?,
         Verb::Replace { pod, yes } => {
             requests::replace(&Cluster::of_pod(kubectl, &pod).await?, &pod, yes).await?
         }
@@ -201,14 +210,14 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
         Ok(typed) if typed.command.is_client() => typed,
         Ok(_) => {
             return Err(Failure::usage(
-                "this verb needs no cluster: run it as `quorate`.",
+                "this command does not use a cluster. Run it as `quorate`.",
             ));
         }
         Err(error) => return Ok(args::explain(&error)),
     };
     let cluster = Cluster::find(kubectl, None).await?;
     // Signals are awaited from here on, so that keys and forwarding never outlive this process.
-    let unheard = |why| Failure::refused(format!("signals cannot be received: {why}"));
+    let unheard = |why| Failure::refused(format!("cannot handle signals: {why}"));
     let [interrupt, terminate, hangup] = [
         SignalKind::interrupt(),
         SignalKind::terminate(),

@@ -7,13 +7,13 @@ pub struct Options {
     /// The namespace.
     #[arg(long, short = 'n', global = true)]
     pub namespace: Option<String>,
-    /// The KvCluster [default: the only one of the namespace].
+    /// The KvCluster [default: the only one in the namespace].
     #[arg(long, short = 'k', global = true, value_name = "NAME")]
     pub kvcluster: Option<String>,
-    /// The context of the kubeconfig.
+    /// The kubeconfig context.
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The kubeconfig.
+    /// The kubeconfig file.
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<String>,
     /// The Secret with ca.crt, tls.crt and tls.key [default: NAME-client-credentials].

@@ -1,6 +1,6 @@
-//! `kubectl quorate report`: what members say, and what Kubernetes says about them.
+//! `kubectl quorate report`: collects objects, events, logs and metrics into a support bundle.
 //!
-//! No Secret is put into it, and of the objects nothing in which people write passwords.
+//! The bundle contains no Secrets, and omits the fields in which users may have written passwords.
 
 use std::path::Path;
 
@@ -57,7 +57,7 @@ pub async fn run(cluster: &Cluster, file: &Path) -> Result<(), Failure> {
     whole["members"] = members.into();
     report::write(file, whole)?;
     println!(
-        "{}: read it before you send it; logs name users and addresses.",
+        "Wrote {}. Review it before you share it, because logs contain user names and addresses.",
         file.display()
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! What people ask of the operator: each verb shows what will happen, and writes one annotation.
+//! Requests to the operator. Each command shows what will happen and writes one annotation or field.
 
 use clap::Args;
 use http_body_util::{BodyExt as _, Limited};
@@ -19,20 +19,31 @@ use crate::options::TIMEOUT_DEFAULT;
 use crate::output::{Table, wrapped};
 
 pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {
+    cluster.check_awake()?;
     let follows = match cluster.object["spec"]["update"]["strategy"] == "Manual" {
-        true => "spec.update.strategy is Manual: the operator names the pods, and you delete them.",
-        false => "Members are restarted one by one, the leader last.",
+        true => "spec.update.strategy is Manual, so delete each pod when the status names it.",
+        false => "The operator restarts the members one by one, the leader last.",
     };
     cluster
         .annotate(ANNOTATION_RESTARTED_AT, &now(), follows)
         .await
 }
 
+pub async fn hibernate(cluster: &Cluster) -> Result<(), Failure> {
+    let next = "The operator stops all members and keeps their volumes.";
+    cluster.set_hibernate(true, next).await
+}
+
+pub async fn wake(cluster: &Cluster) -> Result<(), Failure> {
+    let next = "The operator starts the members with their data.";
+    cluster.set_hibernate(false, next).await
+}
+
 pub async fn transfer(cluster: &Cluster, pod: &str) -> Result<(), Failure> {
     let member = cluster.member(pod)?;
     if member.role != "Voter" || !member.ready {
         return Err(Failure::refused(format!(
-            "{pod} is no voter that is ready, and so cannot lead."
+            "{pod} cannot become the leader, because it is not a ready voter."
         )));
     }
     let request = format!("to={},token={}", member.ordinal, now());
@@ -40,7 +51,7 @@ pub async fn transfer(cluster: &Cluster, pod: &str) -> Result<(), Failure> {
         .annotate(
             ANNOTATION_TRANSFER_LEADER,
             &request,
-            &format!("{pod} is made the leader."),
+            &format!("{pod} becomes the leader as soon as it has caught up."),
         )
         .await
 }
@@ -54,8 +65,9 @@ pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result
     println!(
         "{}",
         wrapped(&format!(
-            "Member {id} in {pod} is removed, its volume is deleted, and a new member copies the data \
-         from the others, of which {others} are ready. The operator waits while that would cost the quorum."
+            "This removes member {id} in {pod} and deletes its volume. A new member then copies the \
+             data from the other voters, of which {others} are ready. The operator waits if the \
+             removal would break the quorum."
         ))
     );
     if !is_confirmed {
@@ -66,7 +78,7 @@ pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result
         .annotate(
             ANNOTATION_REPLACE_MEMBER,
             &request,
-            &format!("{pod} is replaced."),
+            &format!("The operator now replaces {pod}."),
         )
         .await
 }
@@ -81,16 +93,16 @@ fn voters(cluster: &Cluster) -> impl Iterator<Item = &MemberStatus> {
 
 #[derive(Args, Debug)]
 pub struct Recovery {
-    /// The pod that survives [default: the one whose log reaches furthest].
+    /// The pod to recover from [default: the one with the most recent log].
     #[arg(long, value_name = "POD")]
     from: Option<String>,
-    /// Do not wait for pods on nodes that cannot be reached, at the risk of two histories.
+    /// Do not wait for pods on unreachable nodes. They could then serve as a second cluster.
     #[arg(long)]
     force: bool,
-    /// Show what would be lost, and ask for nothing.
+    /// Show what would be lost, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short = 'y')]
     yes: bool,
 }
@@ -143,10 +155,11 @@ fn holdings(found: &[(&MemberStatus, Option<Held>)]) -> Table {
 }
 
 pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failure> {
+    cluster.check_awake()?;
     let quorum = cluster.status.quorum.clone().unwrap_or_default();
     if quorum.state == "True" {
         return Err(Failure::refused(format!(
-            "{} has a quorum, so there is nothing to recover. For one bad member there is `kubectl quorate replace`.",
+            "{} has a quorum, so there is nothing to recover. To replace one member, use `kubectl quorate replace`.",
             cluster.name
         )));
     }
@@ -164,7 +177,7 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
         .filter(|(it, _)| recovery.from.as_ref().is_none_or(|pod| *pod == it.pod));
     let Some(&(survivor, kept)) = eligible.max_by_key(|(_, held)| end(held)) else {
         return Err(Failure::refused(
-            "no such member answers with its data. Bring one back, or restore a snapshot (docs/backup.md). Nothing was asked.",
+            "no selected member responds with its data. Bring one back, or restore a snapshot (docs/backup.md).",
         ));
     };
     let pod = &survivor.pod;
@@ -173,11 +186,11 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
         .filter(|(it, held)| it.pod != *pod && held.as_ref().is_none_or(|it| end(it) > end(kept)));
     let others = Vec::from_iter(others.map(|(it, _)| it.pod.as_str())).join(", ");
     let lost = match others.as_str() {
-        "" => format!("Lost: nothing, for no member holds more than {pod}."),
+        "" => format!("Lost: nothing, because no member holds more than {pod}."),
         others => format!(
-            "Lost: every write that was acknowledged behind that entry. Only {others} could hold such \
-             writes, and nobody can say whether there are any. If they can come back, bring them back \
-             instead: that loses nothing."
+            "Lost: every write that was acknowledged after that entry. Only {others} could hold such \
+             writes, and it is unknown whether there are any. If you can, bring those members back \
+             instead, which loses nothing."
         ),
     };
     let outage = cluster.object["spec"]["recovery"]["minOutage"]
@@ -185,12 +198,12 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
         .unwrap_or("5m");
     for paragraph in [
         format!(
-            "Kept: all that {pod} holds, up to entry {}; that is revision {} or later.",
+            "Kept: everything that {pod} holds, up to entry {} (revision {} or later).",
             kept.last_index, kept.revision
         ),
         lost,
         format!(
-            "Then: once there has been no quorum for {outage}, {pod} becomes the cluster, and every other member starts anew without its data."
+            "Then: after {outage} without a quorum, {pod} becomes the only member, and the others rejoin with empty volumes."
         ),
     ] {
         println!("{}", wrapped(&paragraph));
@@ -219,7 +232,7 @@ async fn ask_for(
         .annotate(
             ANNOTATION_RECOVER_QUORUM,
             &request,
-            "A quorum that returns before it begins calls it off.",
+            "The operator cancels the recovery if the quorum returns before it starts.",
         )
         .await
 }

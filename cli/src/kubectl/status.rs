@@ -1,102 +1,165 @@
-//! `kubectl quorate status`: healthy or not, what is awaited, what to do. On one screen.
+//! `kubectl quorate status`: shows a cluster's health, its problems and their remedies on one screen.
 
 use std::process::ExitCode;
 
+use clap::{Args, ValueEnum};
 use quorate_api::moment;
-use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
+use quorate_operator::MemberStatus;
+use serde_json::{Value, json};
 
-use super::advice::{self, Advice, Kind};
-use super::cluster::Cluster;
+use super::advice::Kind;
+use super::cluster::{Cluster, Kubectl};
+use super::health::{Assessment, Finding, Health, assess, filled};
 use crate::colours::Colours;
 use crate::failure::Failure;
 use crate::output::{COLUMNS, Table, wrapped};
 use crate::text::printable;
 
-/// The command and the next prompt take the other two.
+/// A terminal has 24 rows. The command and the next prompt use two of them.
 const ROWS: usize = 22;
 
-pub fn run(cluster: &Cluster) -> Result<ExitCode, Failure> {
-    let (is_healthy, text) = screen(cluster);
-    let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
-    let colours = Colours::of_stdout();
-    let first = if is_healthy {
-        colours.green(first)
-    } else {
-        colours.yellow(first)
+const UNSEEN: &str = "The operator has not seen the latest spec. If this lasts, check that it is \
+    running:\n  kubectl get pods -A -l app.kubernetes.io/name=quorate-operator";
+
+const NO_OPERATOR: &str =
+    "warning: no operator is running in this Kubernetes cluster, so the status may be out of date";
+
+#[derive(Args, Debug)]
+pub struct Options {
+    /// The KvCluster.
+    #[arg(conflicts_with = "kvcluster")]
+    name: Option<String>,
+    /// List the KvClusters of all namespaces.
+    #[arg(long, short = 'A', conflicts_with_all = ["name", "kvcluster"])]
+    all_namespaces: bool,
+    /// The output format.
+    #[arg(long, short = 'o', value_enum, default_value_t = Format::Text)]
+    output: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+/// Exits with 1 unless every selected cluster is healthy.
+pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure> {
+    let find = async {
+        match options.all_namespaces {
+            true => Cluster::all(&kubectl).await,
+            false => Ok(vec![Cluster::find(kubectl.clone(), options.name).await?]),
+        }
     };
-    print!("{first}\n{rest}");
-    Ok(if is_healthy {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
+    let (clusters, has_operator) = tokio::join!(find, kubectl.has_operator());
+    let clusters = clusters?;
+    if has_operator == Some(false) {
+        eprintln!("{NO_OPERATOR}");
+    }
+    let is_healthy = clusters
+        .iter()
+        .all(|it| assess(it).health == Health::Healthy);
+    match (options.output, options.all_namespaces) {
+        (Format::Json, true) => {
+            println!(
+                "{:#}",
+                json!({"items": Vec::from_iter(clusters.iter().map(to_json))})
+            );
+        }
+        (Format::Json, false) => println!("{:#}", to_json(&clusters[0])),
+        (Format::Text, true) if clusters.is_empty() => eprintln!("No KvClusters found."),
+        (Format::Text, true) => print!("{}", overview(&clusters)),
+        (Format::Text, false) => {
+            let text = screen(&clusters[0]);
+            let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
+            let colours = Colours::of_stdout();
+            let first = if is_healthy {
+                colours.green(first)
+            } else {
+                colours.yellow(first)
+            };
+            print!("{first}\n{rest}");
+        }
+    }
+    Ok(ExitCode::from(u8::from(!is_healthy)))
+}
+
+fn to_json(cluster: &Cluster) -> Value {
+    let assessment = assess(cluster);
+    json!({
+        "name": cluster.name,
+        "namespace": cluster.namespace,
+        "healthy": assessment.health == Health::Healthy,
+        "health": assessment.health,
+        "findings": assessment.findings,
+        "status": cluster.object["status"],
     })
 }
 
-/// What there is to say about, each thing once, the worst first.
-fn findings(status: &KvClusterStatus) -> Vec<(&ConditionStatus, Advice)> {
-    let mut findings: Vec<(&ConditionStatus, Advice)> = Vec::new();
-    // A cluster that does not exist yet has lost no quorum, and nobody to reach.
-    let is_new = status.phase.as_deref() == Some("Bootstrapping");
-    let mut conditions = Vec::from_iter(status.main_conditions());
-    conditions.retain(|it| !is_new || it.reason != "NoQuorum");
-    // Ready has the worst, in the most words.
-    conditions.sort_by_key(|it| (it.reason == "Unreachable" && is_new, it.type_ != "Ready"));
-    for condition in conditions {
-        let is_said = |(it, _): &(&ConditionStatus, _)| {
-            it.reason == condition.reason || it.message == condition.message
-        };
-        let advice = advice::of(&condition.reason).filter(|_| !findings.iter().any(is_said));
-        findings.extend(advice.map(|advice| (condition, advice)));
+fn overview(clusters: &[Cluster]) -> Table {
+    let mut table = Table::new(&["NAMESPACE", "NAME", "HEALTH", "READY", "REASON"]);
+    for cluster in clusters {
+        let Assessment {
+            health, findings, ..
+        } = assess(cluster);
+        table.row(vec![
+            cluster.namespace.clone(),
+            cluster.name.clone(),
+            health.label().to_owned(),
+            cluster.status.ready.as_deref().unwrap_or("-").to_owned(),
+            findings
+                .first()
+                .map_or("-", |it| &it.condition.reason)
+                .to_owned(),
+        ]);
     }
-    findings.sort_by_key(|(_, advice)| advice.kind);
-    findings
+    table
 }
 
-/// Whether all is well, and the fullest account that fits.
-fn screen(cluster: &Cluster) -> (bool, String) {
+/// Returns the most detailed report that fits on one screen.
+fn screen(cluster: &Cluster) -> String {
     let status = &cluster.status;
-    let findings = findings(status);
-    let ready = status
-        .conditions
-        .iter()
-        .find(|it| it.type_ == "Ready" && it.status == "True");
-    let is_current = status.observed_generation.is_some()
-        && cluster.object["metadata"]["generation"].as_i64() == status.observed_generation;
-    let is_healthy =
-        is_current && ready.is_some() && findings.iter().all(|(_, it)| it.kind != Kind::Wrong);
+    let Assessment {
+        health,
+        is_current,
+        findings,
+    } = assess(cluster);
+    let ready = cluster.condition("Ready");
 
     let mut head = format!(
         "{}: {}. {}, {} ready, quorum {}\n",
         cluster.name,
-        if is_healthy { "healthy" } else { "NOT healthy" },
+        health.label(),
         status.phase.as_deref().unwrap_or("No status"),
         status.ready.as_deref().unwrap_or("none"),
         status.quorum.as_ref().map_or("Unknown", |it| &it.state),
     );
     if !is_current {
-        head += &format!("\n{}\n", wrapped(&filled(cluster, advice::UNSEEN, "")));
+        head += &format!("\n{}\n", wrapped(UNSEEN));
     }
-    let mut parts = findings.iter().map(|(condition, advice)| {
-        (
-            finding(condition, advice),
-            wrapped(&filled(cluster, advice.text, &condition.message)),
-        )
-    });
+    let mut parts = findings
+        .iter()
+        .map(|it| (describe(it), wrapped(&format!("Do: {}", it.remedy))));
     let quiet = ready.map(|ready| (wrapped(&ready.message), "Do: nothing.".to_owned()));
     let (first, advice) = parts
         .next()
         .or(quiet.filter(|_| is_current))
         .unwrap_or_default();
     let others = Vec::from_iter(parts.map(|(said, advice)| format!("\n{said}\n{advice}\n")));
-    let reasons = Vec::from_iter(findings.iter().skip(1).map(|(it, _)| it.reason.as_str()));
-    let describe = filled(cluster, "kubectl describe kvc {name} {-n}", "");
+    let reasons = Vec::from_iter(
+        findings
+            .iter()
+            .skip(1)
+            .map(|it| it.condition.reason.as_str()),
+    );
+    let command = filled(cluster, "kubectl describe kvc {name} {-n}", "");
 
     let whole = |members: &str, first: &str, rest: &str| {
         format!("{head}{members}\n{first}\n{advice}\n{rest}")
     };
     let brief = format!(
         "\n{}\n",
-        wrapped(&format!("Also: {}. See: {describe}", reasons.join(", ")))
+        wrapped(&format!("Also: {}. See: {command}", reasons.join(", ")))
     );
     let brief = if reasons.is_empty() { "" } else { &brief };
     let (all, unready) = (members(cluster, |_| true), members(cluster, |it| !it.ready));
@@ -110,7 +173,7 @@ fn screen(cluster: &Cluster) -> (bool, String) {
         .into_iter()
         .find(|text| rows(text) <= ROWS)
         .unwrap_or_else(|| {
-            let more = format!("\nAll of it: {describe}\n");
+            let more = format!("\nFull message: {command}\n");
             let cut = |len| {
                 whole(
                     "",
@@ -124,15 +187,17 @@ fn screen(cluster: &Cluster) -> (bool, String) {
                 .find(|text| rows(text) <= ROWS)
                 .unwrap_or_else(|| cut(0))
         });
-    (is_healthy, printable(text.trim_end()).into_owned() + "\n")
+    printable(text.trim_end()).into_owned() + "\n"
 }
 
-fn finding(condition: &ConditionStatus, advice: &Advice) -> String {
-    let label = match advice.kind {
-        Kind::Wrong => "Wrong",
-        Kind::Awaited => "Awaited",
-        Kind::Chosen => "As asked",
+fn describe(finding: &Finding) -> String {
+    let label = match finding.kind {
+        Kind::Problem => "Problem",
+        Kind::Pending => "Waiting",
+        Kind::Progress => "In progress",
+        Kind::Requested | Kind::Healthy => "As requested",
     };
+    let condition = finding.condition;
     let since = moment::shown(condition.last_transition_time.0.cast_unsigned());
     format!(
         "{label}: {} ({} is {} since {since:.19}Z)\n{}",
@@ -174,28 +239,7 @@ fn members(cluster: &Cluster, is_shown: fn(&&MemberStatus) -> bool) -> String {
     }
 }
 
-/// With this cluster's names in it, so that commands can be pasted. The pod is one that the
-/// message names, if it can be: a learner that was given up is no member any more.
-fn filled(cluster: &Cluster, text: &str, message: &str) -> String {
-    let (members, stem) = (&cluster.status.members, format!("{}-", cluster.name));
-    let named = message.split(&stem).skip(1).filter_map(|rest| {
-        let ordinal = rest.split(|it: char| !it.is_ascii_digit()).next()?;
-        (!ordinal.is_empty()).then(|| format!("{stem}{ordinal}"))
-    });
-    let unready = members
-        .iter()
-        .filter(|it| !it.ready)
-        .map(|it| it.pod.clone());
-    let is_ready = |pod: &String| members.iter().any(|it| it.ready && it.pod == *pod);
-    let pod = named.chain(unready).min_by_key(is_ready);
-    let pod = pod.unwrap_or_else(|| "POD".to_owned());
-    let namespace = format!("-n {}", cluster.namespace);
-    text.replace("{name}", &cluster.name)
-        .replace("{pod}", &pod)
-        .replace("{-n}", &namespace)
-}
-
-/// On a terminal.
+/// Counts the rows that a text occupies on a terminal.
 fn rows(text: &str) -> usize {
     text.trim_end()
         .lines()
@@ -205,11 +249,9 @@ fn rows(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Plugin;
-    use super::super::cluster::Kubectl;
+    use super::super::{Plugin, advice};
     use super::*;
     use clap::Parser as _;
-    use serde_json::json;
 
     /// Seven members, of which the second is not ready.
     fn cluster(name: &str, conditions: &[(&str, &str, &str, &str)]) -> Cluster {
@@ -236,70 +278,98 @@ mod tests {
     }
 
     #[test]
-    fn every_trouble_of_the_manual_is_named_with_its_remedy_on_one_screen() {
-        let manual = include_str!("../../../docs/troubleshooting.md");
-        let headings = manual.lines().filter_map(|line| line.strip_prefix("### "));
-        let reasons = Vec::from_iter(headings.flat_map(|line| line.split(", ")));
-        let troubles = reasons
-            .iter()
-            .filter(|reason| !advice::QUIET.contains(reason));
-        for reason in troubles.clone() {
-            let advice = advice::of(reason).unwrap();
-            assert_ne!(advice.text, advice::UNKNOWN, "{reason} has no advice");
+    fn every_reason_is_shown_with_its_remedy_on_one_screen() {
+        for (reason, phrase) in advice::tests::cases() {
             for (name, words) in [("demo".to_owned(), 20), ("n".repeat(45), 400)] {
-                let message = "what ".repeat(words);
+                let message = "what ".repeat(words) + phrase;
                 let also = ("Reconciling", "True", "Hibernated", "and this");
                 let cluster = cluster(&name, &[("Ready", "False", reason, &message), also]);
-                let (is_healthy, text) = screen(&cluster);
-                let remedy = wrapped(&filled(&cluster, advice.text, ""));
-                let says_it =
-                    text.contains(*reason) && text.contains("what what") && text.contains(&remedy);
+                let text = screen(&cluster);
+                let remedy = filled(&cluster, &advice::of(reason, phrase).unwrap().1, "");
+                let remedy = wrapped(&format!("Do: {remedy}"));
                 assert!(
-                    !is_healthy && says_it && remedy.starts_with("Do: "),
+                    text.contains(reason) && text.contains("what what"),
                     "{text}"
                 );
-                assert!(rows(&text) <= ROWS && !text.contains("{name}"), "{text}");
+                assert!(text.contains(&remedy) && !text.contains('{'), "{text}");
+                assert!(rows(&text) <= ROWS && !text.contains(": healthy"), "{text}");
             }
         }
-        println!(
-            "{} troubles fit {ROWS} rows of {COLUMNS} columns",
-            troubles.count()
-        );
     }
 
+    const NEW: [(&str, &str, &str, &str); 4] = [
+        ("Bootstrapped", "False", "Waiting", "Not yet."),
+        ("Available", "False", "NoQuorum", "It does not exist yet."),
+        (
+            "QuorumHealthy",
+            "Unknown",
+            "Unreachable",
+            "No member responds.",
+        ),
+        (
+            "StorageReady",
+            "False",
+            "VolumeMissing",
+            "demo-0 has no volume.",
+        ),
+    ];
+
     #[test]
-    fn a_cluster_that_cannot_begin_is_told_the_cause_and_not_to_recover() {
-        let mut cluster = cluster(
-            "demo",
-            &[
-                ("Available", "False", "NoQuorum", "It does not exist yet."),
-                ("Quorum", "Unknown", "Unreachable", "Nobody answers."),
-                (
-                    "Stalled",
-                    "True",
-                    "VolumePending",
-                    "data-demo-9 gets no volume.",
-                ),
-            ],
+    fn a_new_cluster_is_in_progress_and_has_no_problem() {
+        let ready = (
+            "Ready",
+            "False",
+            "Bootstrapping",
+            "The first member is starting.",
         );
-        cluster.status.phase = Some("Bootstrapping".to_owned());
-        let (_, text) = screen(&cluster);
-        let cause = text.find("describe pvc data-demo-9");
+        let text = screen(&cluster("demo", &[&NEW[..], &[ready]].concat()));
         assert!(
-            cause.is_some() && cause < text.find("Unreachable") && !text.contains("recover"),
+            text.starts_with("demo: in progress") && !text.contains("Problem"),
             "{text}"
         );
     }
 
     #[test]
-    fn a_status_that_the_operator_has_not_renewed_is_not_called_healthy() {
+    fn a_cluster_that_cannot_start_shows_only_the_cause() {
+        let ready = (
+            "Ready",
+            "False",
+            "VolumePending",
+            "data-demo-9 is not bound.",
+        );
+        let text = screen(&cluster("demo", &[&NEW[..], &[ready]].concat()));
+        assert!(text.contains("describe pvc data-demo-9"), "{text}");
+        assert!(
+            !text.contains("Unreachable") && !text.contains("recover"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_blocked_operation_does_not_advise_waiting() {
+        let conditions = [
+            ("Ready", "False", "StepFailed", "The quota is exceeded."),
+            (
+                "StorageReady",
+                "False",
+                "Resizing",
+                "The volumes are growing.",
+            ),
+        ];
+        let text = screen(&cluster("demo", &conditions));
+        assert!(
+            text.contains("StepFailed") && !text.contains("Wait"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_status_of_an_older_generation_is_not_healthy() {
         let mut cluster = cluster("demo", &[("Ready", "True", "AllReady", "All are ready.")]);
-        assert!(screen(&cluster).0);
+        assert_eq!(to_json(&cluster)["healthy"], true);
         cluster.object["metadata"]["generation"] = 2.into();
-        let (is_healthy, text) = screen(&cluster);
-        assert!(
-            !is_healthy && text.contains("The operator has not seen"),
-            "{text}"
-        );
+        assert_eq!(to_json(&cluster)["healthy"], false);
+        let text = screen(&cluster);
+        assert!(text.contains("The operator has not seen"), "{text}");
     }
 }

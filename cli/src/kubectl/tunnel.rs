@@ -1,7 +1,7 @@
-//! A local port that leads to a member, and the certificate that it asks for.
+//! Forwards a local port to a member, and fetches the client certificate for it.
 //!
-//! `kubectl port-forward` ends when its pod restarts, and at some resets. So the port is our own,
-//! and kubectl is started again behind it.
+//! `kubectl port-forward` exits when its pod restarts and after some connection resets. The plugin
+//! therefore owns the local port, and restarts kubectl when it needs to.
 
 use std::fs::Permissions;
 use std::io;
@@ -36,7 +36,9 @@ struct Forward {
 
 impl Tunnel {
     pub async fn open(cluster: &Cluster, pod: &str) -> Result<Self, Failure> {
-        let local = |why: io::Error| Failure::refused(format!("no local port or file: {why}"));
+        let local = |why: io::Error| {
+            Failure::refused(format!("cannot open a local port or temporary file: {why}"))
+        };
         let files = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o700))
             .tempdir()

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 const TROUBLESHOOTING: &str = "docs/troubleshooting.md";
 /// Where conditions get their reasons.
-const SOURCES: [&str; 3] = [
+const SOURCES: [&str; 4] = [
+    "operator/src/status/pending.rs",
     "operator/src/status/conditions.rs",
     "operator/src/status/ready.rs",
     "operator/src/plan/mod.rs",

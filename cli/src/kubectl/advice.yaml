@@ -1,0 +1,291 @@
+# What each condition reason means and what to do about it. `kubectl quorate status` prints the
+# remedies, and docs/troubleshooting.md is rendered from this table:
+#
+#     UPDATE_GOLDENFILES=1 cargo test --workspace --bins kubectl::advice
+#
+# kind      Problem needs the user, Pending and Progress end automatically, Requested follows from
+#           the spec, and Healthy needs no remedy.
+# remedies  The first one whose `when` occurs in the condition's message applies. The last one has
+#           no `when`. In commands, {name}, {pod} and {-n} stand for the cluster, the affected pod
+#           and the namespace flag.
+
+- title: Pods
+  entries:
+    - reasons: [MemberNotReady]
+      kind: Problem
+      meaning: A member is not serving, but the cluster has a quorum. After a restart, a member replays its log before it is ready.
+      remedies:
+        - text: If the member has just restarted, wait. Otherwise check its events and its log.
+          commands: ["kubectl describe pod {pod} {-n}", "kubectl quorate logs {pod} {-n}"]
+    - reasons: [Unschedulable, Pending]
+      kind: Problem
+      meaning: A pod has not started for 30 seconds. The message quotes the scheduler or the kubelet.
+      remedies:
+        - text: Add node capacity or the labels that the pod requires, or relax spec.resources and spec.scheduling.
+          commands: ["kubectl describe pod {pod} {-n}"]
+    - reasons: [ImagePullFailed]
+      kind: Problem
+      meaning: The kubelet cannot pull the image.
+      remedies:
+        - text: Correct spec.image or spec.version, or make the image available to the nodes.
+          commands: ["kubectl describe pod {pod} {-n}"]
+    - reasons: [FailedCreate]
+      kind: Problem
+      meaning: A ResourceQuota or an admission policy rejects a pod. The StatefulSet controller retries with a delay of up to 15 minutes.
+      remedies:
+        - text: Raise the quota or satisfy the policy. Kubernetes then retries.
+          commands: ["kubectl describe statefulset {name} {-n}"]
+    - reasons: [CrashLooping]
+      kind: Problem
+      meaning: A member exits repeatedly. The message quotes its last log line. Exit code 4 means that it rejects its data directory.
+      remedies:
+        - &memory
+          when: spec.resources.limits.memory
+          text: Raise spec.resources.limits.memory. The members keep their data.
+          commands: ["kubectl edit kvc {name} {-n}"]
+        - text: Read the log of the last run. If the member rejects its data directory, replace it.
+          commands: ["kubectl quorate logs {pod} --previous {-n}", "kubectl quorate replace {pod} {-n}"]
+    - reasons: [PodStuckTerminating]
+      kind: Problem
+      meaning: A pod has not terminated, usually because its node is unreachable. Kubernetes does not start it elsewhere until the node is deleted or has the taint `node.kubernetes.io/out-of-service`.
+      remedies:
+        - text: Bring the node back. If it is permanently off, delete the Node object so that the pod starts elsewhere.
+
+- title: The spec
+  entries:
+    - reasons: [InvalidSpec]
+      kind: Problem
+      meaning: The spec is invalid, and the message names the field. The last valid spec stays in effect. An operator that starts after the change has not seen a valid spec, so it does nothing until the field is corrected, except delete the cluster on request.
+      remedies:
+        - &correct
+          text: Correct the field that the message names. Until then, the last valid values stay in effect.
+          commands: ["kubectl edit kvc {name} {-n}"]
+    - reasons: [SettingsRefused]
+      kind: Problem
+      meaning: A member has rejected a setting that changes without a restart, such as the quota, compaction or the log level. A member that is older than the operator may support fewer settings.
+      remedies: [*correct]
+    - reasons: [StepFailed]
+      kind: Problem
+      meaning: A step has failed more than once, and the message quotes the error. The operator retries every 30 seconds, and immediately when the spec changes. Repairs and scaling that do not depend on the step continue.
+      remedies:
+        - text: Fix the cause that the message names, such as a policy, a quota, a missing permission or another object with the same name. The operator retries every 30 seconds.
+    - reasons: [PasswordMissing]
+      kind: Problem
+      meaning: A Secret that `spec.auth` names is missing, unreadable, or has no valid key `password`. A new cluster waits for it. An existing cluster keeps its current [users and roles](users.md).
+      remedies:
+        - text: Create or correct the Secret that the message names.
+          commands: ["kubectl create secret generic SECRET {-n} --from-literal=password=PASSWORD"]
+    - reasons: [Paused]
+      kind: Requested
+      meaning: "`spec.paused` is true, so the operator reports the status and changes nothing. An interrupted operation resumes afterward."
+      remedies:
+        - text: Set spec.paused to false to continue. Until then, the operator repairs nothing.
+    - reasons: [Hibernated]
+      kind: Requested
+      meaning: All pods are stopped because `spec.hibernate` is true, and the data is kept. The cluster is Ready, because it matches its spec, but not Available. It cannot be scaled in this state.
+      remedies:
+        - text: Wake the cluster when you need it.
+          commands: ["kubectl quorate wake {name} {-n}"]
+
+- title: Quorum and membership
+  entries:
+    - reasons: [NoQuorum, QuorumLost]
+      kind: Problem
+      meaning: Fewer than a majority of the voters can participate, and the message gives the evidence for each voter. The cluster resumes as soon as a majority runs with its data. The operator changes no membership until then. See [Recover from quorum loss](quorum-loss.md). A new cluster also reports NoQuorum until its first member has started, which needs no action.
+      remedies:
+        - *memory
+        - when: None of them has any data left
+          text: Restore the volumes. If they are lost, recreate the cluster from a snapshot (docs/backup.md).
+        - when: as soon as its pod runs
+          text: Find out why the pod is not running. Do not delete its volume.
+          commands: ["kubectl describe pod {pod} {-n}"]
+        - text: Bring the pods and their nodes back, and do not delete any volume. Recover the quorum only if a majority is permanently lost.
+          commands: ["kubectl quorate recover-quorum {name} {-n}"]
+    - reasons: [Unreachable]
+      kind: Problem
+      meaning: The operator could not read the membership, a volume, a member or a Secret. It never treats an unreachable member as lost. The phase is `Unknown`, and READY counts the pods that Kubernetes reports as ready.
+      remedies:
+        - text: Check that the pods are running. If they are, check that the operator can reach them (NetworkPolicy, DNS) and read their Secrets.
+          commands: ["kubectl get pods {-n} -l app.kubernetes.io/instance={name}"]
+    - reasons: [WouldLoseQuorum]
+      kind: Problem
+      meaning: A removal or a restart would leave fewer healthy voters than a majority, so the operator waits.
+      remedies:
+        - text: Repair the members that are not ready. The change then continues automatically.
+          commands: ["kubectl describe pod {pod} {-n}"]
+    - reasons: [MemberLost]
+      kind: Problem
+      meaning: A member is lost or about to be lost, and the operator does not replace it automatically. Either `spec.repair` requires confirmation, or it is the only member. See [Replace a member](replace-member.md).
+      remedies:
+        - text: If the member is permanently lost, replace it. The only member of a cluster cannot be replaced.
+          commands: ["kubectl quorate replace {pod} {-n}"]
+    - reasons: [LearnerStuck]
+      kind: Problem
+      meaning: A new member did not catch up within `spec.repair.learnerDeadline`, so the operator removed it.
+      remedies:
+        - text: Check the pod, its disk and its network, or raise spec.repair.learnerDeadline. The operator tries again after a delay.
+          commands: ["kubectl describe pod {pod} {-n}"]
+    - reasons: [UpdateStalled]
+      kind: Problem
+      meaning: A pod was restarted with the latest template and has not become ready. The operator restarts no other pod.
+      remedies:
+        - *memory
+        - text: Read the member's log, then correct or revert the spec. The update continues automatically.
+          commands: ["kubectl quorate logs {pod} {-n}"]
+    - reasons: [ForeignChange]
+      kind: Problem
+      meaning: The cluster has a member that the operator did not add.
+      remedies:
+        - text: Remove the member with the ID that the message names.
+          commands: ["kubectl quorate member remove ID -k {name} {-n}"]
+    - reasons: [RecoveryRefused]
+      kind: Problem
+      meaning: The operator has rejected the annotation `quorate.dev/recover-quorum` and changed nothing. The cluster has a quorum, the epoch differs from `status.epoch`, the chosen member has no data or does not respond, or the annotation is malformed.
+      remedies:
+        - text: Remove the request. Make a new one if you still need it.
+          commands: ["kubectl annotate kvc {name} {-n} quorate.dev/recover-quorum-", "kubectl quorate recover-quorum {name} {-n}"]
+    - reasons: [Recovering]
+      kind: Pending
+      meaning: A [quorum recovery](quorum-loss.md) is in progress. It waits for `spec.recovery.minOutage`, for old pods to terminate, and for the survivor. `status.recovery` shows what each voter holds.
+      remedies:
+        - text: Wait. If a pod on a lost node blocks the recovery, make sure that the node is off, and delete its Node object.
+
+- title: Storage
+  entries:
+    - reasons: [VolumePending, VolumeMissing]
+      kind: Problem
+      meaning: A member has no PVC, its PVC is not bound, or its volume is empty. The operator replaces a member that has lost its volume, as long as the cluster has a quorum.
+      remedies:
+        - text: Check that the StorageClass exists and has capacity.
+          commands: ["kubectl describe pvc data-{pod} {-n}"]
+    - reasons: [NoSpace]
+      kind: Problem
+      meaning: "The quota or a volume is full. Members reject writes that add data with `etcdserver: mvcc: database space exceeded`, and still serve reads, deletes and compaction. See [Sizing](sizing.md)."
+      remedies:
+        - text: Raise spec.storage.size or spec.quotaBackendBytes, which restarts no member. Alternatively, delete keys and compact.
+          commands: ["kubectl quorate du -k {name} {-n}"]
+    - reasons: [VolumeDeleting]
+      kind: Problem
+      meaning: PVCs that members use have been deleted. Kubernetes keeps each one until its pod terminates, and then the data is lost.
+      remedies:
+        - text: Do NOT restart these pods. The operator replaces them one at a time. If there is only one member, first set spec.replicas to 3.
+    - reasons: [AdoptionRequired]
+      kind: Problem
+      meaning: Volumes of an earlier cluster with this name exist, or `spec.bootstrap.adopt` does not match the volumes. The operator neither formats nor adopts data unless you request it. See [Storage on Kubernetes](storage.md).
+      remedies:
+        - when: delete pvc
+          text: Run one of the two commands in the message, to adopt the existing data or to delete it.
+        - text: Bind the earlier cluster's volumes to PVCs with their original names, and check spec.bootstrap.adopt (docs/storage.md).
+          commands: ["kubectl get pvc {-n}"]
+    - reasons: [BootstrapLost]
+      kind: Problem
+      meaning: The first member's volume was lost during bootstrap, or the volumes to adopt are empty. The operator stops, because that member may have acknowledged writes.
+      remedies:
+        - text: If the cluster has never served, delete the KvCluster and its PVCs, and create it again. Otherwise restore the first member's volume.
+    - reasons: [ClusterIDMismatch, StaleVolume]
+      kind: Problem
+      meaning: A member or a PVC holds data of another cluster or another member. The operator does not format it. See [QuorateForeignData](runbook.md#quorateforeigndata).
+      remedies:
+        - text: Find out which cluster the data belongs to. Delete the PVC only if you do not need the data.
+          commands: ["kubectl get pvc {-n} -l app.kubernetes.io/instance={name}"]
+    - reasons: [ResizeFailed]
+      kind: Problem
+      meaning: A PVC could not be expanded, or an expanded volume still reports its old size after a restart. Other operations continue.
+      remedies:
+        - text: Add storage capacity or quota, or reduce spec.storage.size. You can reduce it down to the current capacity of the PVCs.
+          commands: ["kubectl describe pvc data-{pod} {-n}"]
+    - reasons: [NotExpandable]
+      kind: Problem
+      meaning: The StorageClass does not allow volume expansion. Nothing was changed.
+      remedies:
+        - text: Set allowVolumeExpansion in the StorageClass, or revert spec.storage.size.
+    - reasons: [ExpansionUnknown]
+      kind: Problem
+      meaning: The operator could not read the StorageClass, so it does not expand the PVCs.
+      remedies:
+        - text: Allow the operator to read StorageClasses with the chart value rbac.clusterReads.
+    - reasons: [ShrinkRefused]
+      kind: Problem
+      meaning: "`spec.storage.size` is smaller than the PVCs, and volumes cannot shrink."
+      remedies:
+        - text: Set spec.storage.size to at least the size that the message names.
+    - reasons: [StorageClassBlocked]
+      kind: Problem
+      meaning: The members cannot move to `spec.storage.storageClassName`. They keep serving from their current volumes.
+      remedies:
+        - when: it is the only member
+          text: Set spec.replicas to 3, and set it back when the cluster is ready.
+        - text: Fix the cause that the message names, or revert spec.storage.storageClassName.
+          commands: ["kubectl get storageclass"]
+
+- title: TLS
+  entries:
+    - reasons: [CertificatesRefused, PeerCANotShared]
+      kind: Problem
+      meaning: Members would reject each other with the peer certificates that the spec names, so the operator restarts none of them. The Secret has no matching `ca.crt`, or it shares no CA with the Secret in use. See [TLS](tls.md).
+      remedies:
+        - when: spec.hibernate to true
+          text: Hibernate the cluster, wait until it has stopped, and wake it. Alternatively, revert spec.tls.peer.
+          commands: ["kubectl quorate hibernate {name} {-n}", "kubectl quorate wake {name} {-n}"]
+        - text: Put the CAs of all peer certificates into ca.crt of each peer Secret, or revert spec.tls.peer.
+    - reasons: [NotInForce, CertificatesMissing]
+      kind: Problem
+      meaning: The spec requires TLS, but a member does not use it, or the provided certificates are expired, unreadable or issued for other names. A new cluster does not start. Existing members keep their current certificates.
+      remedies:
+        - text: Put valid certificates with the required names into the Secret that the message names. No restart is needed.
+    - reasons: [Expiring]
+      kind: Problem
+      meaning: A certificate expires soon or has expired.
+      remedies:
+        - text: Put a new certificate into the Secret that the message names. If the operator issues it, check spec.paused and the operator's log.
+    - reasons: [AuthorityReplaced]
+      kind: Problem
+      meaning: The client CA was lost, usually because its Secret was deleted, and the operator has created a new one. Members reject the old client certificates. This reason is reported for one day.
+      remedies:
+        - text: Give every application the new files from the Secret {name}-client-credentials.
+    - reasons: [WaitingForIssuer]
+      kind: Pending
+      meaning: A certificate Secret does not exist yet. The operator issues its own certificates within seconds.
+      remedies:
+        - text: If this lasts more than a minute, create the Secret that the message names, or check its cert-manager Certificate.
+    - reasons: [WaitingForMember]
+      kind: Pending
+      meaning: Some members have not loaded the new certificates yet. After client TLS is turned on or the spec names another Secret, they load them when the operator restarts them. A member that is down delays a CA rotation until it returns or is replaced.
+      remedies:
+        - &kubelet
+          text: Wait. The kubelet delivers new files within two minutes. A member that is down must come back first.
+    - reasons: [WaitingForClients]
+      kind: Pending
+      meaning: The client CA is being rotated, and the operator gives applications one day to load the new files.
+      remedies:
+        - text: Make sure that applications reload the Secret {name}-client-credentials within a day.
+
+- title: Operations in progress
+  entries:
+    - reasons: [Bootstrapping, ScalingUp, ScalingDown, Repairing, Updating, Resizing, ChangingStorageClass, Hibernating, Deleting, Reconciling]
+      kind: Progress
+      meaning: The operator is applying the spec or replacing a lost member, and the message names the current step. It changes one member at a time. See [How the operator works](operator-on-kubernetes.md).
+      remedies:
+        - text: Wait for the operator to finish.
+          commands: ["kubectl get kvc {name} {-n} --watch"]
+    - reasons: [SettingsPending]
+      kind: Progress
+      meaning: A member has not loaded the latest settings from the ConfigMap `NAME-settings` yet.
+      remedies: [*kubelet]
+    - reasons: [AuthPending]
+      kind: Pending
+      meaning: The operator is applying `spec.auth`, or has not been able to compare it with the cluster yet. Comparing many passwords takes a few seconds after a leader change.
+      remedies:
+        - text: Wait a few seconds. If it lasts, correct what the message names in spec.auth.
+
+- title: Healthy states
+  entries:
+    - reasons: [AllReady]
+      kind: Healthy
+      meaning: All members are ready, and the spec is in effect. The message may end with warnings about settings that are valid but risky, such as an even number of members. `quorate operator check MANIFEST` lists all such warnings.
+    - reasons: [Idle, NotStalled, Serving, QuorumPresent, Ready]
+      kind: Healthy
+      meaning: The condition is in its normal state.
+    - reasons: [Disabled]
+      kind: Healthy
+      meaning: The spec does not enable TLS.

@@ -1,0 +1,124 @@
+//! Derives a cluster's health and its list of findings from the conditions in its status.
+
+use quorate_operator::ConditionStatus;
+use serde::Serialize;
+
+use super::advice::{self, Kind};
+use super::cluster::Cluster;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Health {
+    Healthy,
+    /// Nothing is wrong, but the spec is not in effect yet.
+    InProgress,
+    Unhealthy,
+}
+
+impl Health {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::InProgress => "in progress",
+            Self::Unhealthy => "NOT healthy",
+        }
+    }
+}
+
+/// A condition that the user should know about.
+#[derive(Debug, Serialize)]
+pub struct Finding<'a> {
+    pub kind: Kind,
+    #[serde(flatten)]
+    pub condition: &'a ConditionStatus,
+    pub remedy: String,
+}
+
+#[derive(Debug)]
+pub struct Assessment<'a> {
+    pub health: Health,
+    /// Whether the operator has seen the latest spec.
+    pub is_current: bool,
+    /// The most urgent comes first.
+    pub findings: Vec<Finding<'a>>,
+}
+
+pub fn assess(cluster: &Cluster) -> Assessment<'_> {
+    let findings = findings(cluster);
+    let generation = cluster.object["metadata"]["generation"].as_i64();
+    let is_current = generation.is_some() && generation == cluster.status.observed_generation;
+    let has = |kinds: &[Kind]| findings.iter().any(|it| kinds.contains(&it.kind));
+    let health = match is_current && cluster.condition("Ready").is_some() {
+        _ if has(&[Kind::Problem]) => Health::Unhealthy,
+        true => Health::Healthy,
+        false if has(&[Kind::Pending, Kind::Progress]) => Health::InProgress,
+        false => Health::Unhealthy,
+    };
+    Assessment {
+        health,
+        is_current,
+        findings,
+    }
+}
+
+fn findings(cluster: &Cluster) -> Vec<Finding<'_>> {
+    let mut conditions = Vec::from_iter(cluster.status.main_conditions());
+    conditions.retain(|condition| !is_expected(cluster, condition));
+    // Ready has the most urgent reason, and the fullest message.
+    conditions.sort_by_key(|it| it.type_ != "Ready");
+    let mut findings: Vec<Finding> = Vec::new();
+    for condition in conditions {
+        let mut listed = findings.iter().map(|it| it.condition);
+        if listed.any(|it| it.reason == condition.reason || it.message == condition.message) {
+            continue;
+        }
+        if let Some((kind, remedy)) = advice::of(&condition.reason, &condition.message) {
+            findings.push(Finding {
+                kind,
+                condition,
+                remedy: filled(cluster, &remedy, &condition.message),
+            });
+        }
+    }
+    // Advice to wait would contradict the remedy for the problem that blocks the work.
+    if findings.iter().any(|it| it.kind == Kind::Problem) {
+        findings.retain(|it| it.kind != Kind::Progress);
+    }
+    findings.sort_by_key(|it| it.kind);
+    findings
+}
+
+/// Returns whether a condition only reflects the current operation. Ready reports any real problem.
+fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
+    let phase = cluster.status.phase.as_deref().unwrap_or_default();
+    let mut conditions = cluster.status.conditions.iter();
+    let is_new = conditions.any(|it| it.type_ == "Bootstrapped" && it.status == "False");
+    let has_no_members = is_new || matches!(phase, "Hibernating" | "Hibernated");
+    let adds_volumes = is_new || matches!(phase, "Scaling" | "Repairing" | "Updating");
+    match condition.reason.as_str() {
+        _ if condition.type_ == "Ready" || condition.type_ == "Stalled" => false,
+        "NoQuorum" | "Unreachable" => has_no_members,
+        "VolumePending" | "VolumeMissing" => adds_volumes,
+        _ => false,
+    }
+}
+
+/// Fills in the placeholders, so that commands can be pasted.
+///
+/// A pod that the message names is preferred, because a removed learner is not in the status.
+pub fn filled(cluster: &Cluster, template: &str, message: &str) -> String {
+    let (members, stem) = (&cluster.status.members, format!("{}-", cluster.name));
+    let named = message.split(&stem).skip(1).filter_map(|rest| {
+        let ordinal = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+        (!ordinal.is_empty()).then(|| format!("{stem}{ordinal}"))
+    });
+    let unready = members
+        .iter()
+        .filter(|it| !it.ready)
+        .map(|it| it.pod.clone());
+    let is_ready = |pod: &String| members.iter().any(|it| it.ready && it.pod == *pod);
+    let pod = named.chain(unready).min_by_key(is_ready);
+    template
+        .replace("{name}", &cluster.name)
+        .replace("{pod}", pod.as_deref().unwrap_or("POD"))
+        .replace("{-n}", &format!("-n {}", cluster.namespace))
+}
