@@ -1,7 +1,10 @@
-//! A snapshot as one file, for people to keep: magic, length of the manifest, manifest, chunks.
+//! The snapshot file format used for backups.
 //!
-//! It ends as etcdctl demands: zeros up to a multiple of 512 bytes, then the SHA-256 of all that.
-//! Must not know: where the file goes, what is made of the log in it.
+//! A file contains a magic number, the manifest length, the manifest and the chunks. As etcdctl
+//! requires, it is then padded with zeros to a multiple of 512 bytes and ends with the SHA-256 of
+//! all preceding bytes.
+//!
+//! This module must not know where the file is stored or how the revision log in it is used.
 
 use super::revision_log::{MANIFEST_BYTES_MAX, Options, Snapshot, SnapshotReceiver};
 use crate::error::Error;

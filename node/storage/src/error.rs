@@ -1,9 +1,10 @@
-//! What can go wrong on disk.
+//! Storage errors.
 //!
-//! Three kinds, told apart by [`Error::is_fatal`] and [`Error::is_refusal`]: the device failed and
-//! the process must stop, because a second try may succeed on lost data; the directory is refused
-//! before anything was changed (exit code 4); the request cannot be served, and nothing was
-//! promised.
+//! [`Error::is_fatal`] and [`Error::is_refusal`] distinguish three kinds:
+//!
+//! - The device failed. The process must stop, because a retry could report success for lost data.
+//! - The data directory was rejected before anything was changed (exit code 4).
+//! - A request cannot be served, and nothing was acknowledged.
 
 use std::io;
 
@@ -12,7 +13,8 @@ use std::io;
 pub enum Error {
     /// The device failed. What was written since the last successful sync is in doubt.
     #[error(
-        "cannot {action} {path}: {source}. The member must stop: after such an error a retry could report success for data that is gone"
+        "cannot {action} {path}: {source}. The member must stop, because a retry could report \
+         success for data that was lost"
     )]
     Io {
         /// The operation that failed, as a verb for the message, such as "sync".
@@ -31,16 +33,15 @@ pub enum Error {
         source: io::Error,
     },
     /// An earlier error was fatal; nothing more is written.
-    #[error(
-        "storage stopped after an earlier error and takes nothing more; restart the member: {first}"
-    )]
+    #[error("storage stopped accepting writes after an earlier error; restart the member: {first}")]
     Stopped {
         /// The message of the fatal error that stopped storage.
         first: String,
     },
     /// There is no room for another segment. Nothing was written, nothing is promised.
     #[error(
-        "no space for another {bytes} bytes at {path}. Nothing was written; free some space, then writes are taken again"
+        "no space for another {bytes} bytes at {path}. Nothing was written. Free some disk space, \
+         and writes will resume"
     )]
     NoSpace {
         /// The directory of the log that needs the space.
@@ -49,7 +50,7 @@ pub enum Error {
         bytes: u64,
     },
     /// A single record or field is larger than the format holds. Nothing was written.
-    #[error("{what} has {bytes} bytes, and at most {bytes_max} can be stored. Nothing was written")]
+    #[error("{what} is {bytes} bytes, and at most {bytes_max} can be stored. Nothing was written")]
     TooLarge {
         /// A description of the oversized item, such as "an entry".
         what: &'static str,
@@ -78,7 +79,9 @@ pub enum Error {
     },
     /// What this member once promised cannot be known any more: it must not take part again.
     #[error(
-        "{path:?}: {why}. This member may have voted or acknowledged what is lost, so it must not take part again under its old ID: remove it from the cluster and add a new member with an empty directory. Nothing was changed"
+        "{path:?}: {why}. The lost data may include votes or acknowledged writes, so this member \
+         must not rejoin under its old ID: remove it from the cluster and add a new member with \
+         an empty directory. Nothing was changed"
     )]
     LostPromise {
         /// The file or directory whose content is missing or damaged.
@@ -99,12 +102,13 @@ pub enum Error {
         segment: u32,
         /// Where, in bytes from the start of the file.
         offset: u64,
-        /// The part of the file that is damaged, such as "frame header".
+        /// A description of the damage, such as "invalid frame header".
         what: &'static str,
     },
     /// The file was written by another version of Quorate.
     #[error(
-        "{path} has format version {found}, and this program reads {known}; use the version that wrote it"
+        "{path} has format version {found}, but this binary supports version {known}; use the \
+         Quorate version that wrote it"
     )]
     Version {
         /// The file whose format version is not supported.
@@ -116,19 +120,19 @@ pub enum Error {
     },
     /// The location is of a segment that compaction removed: look the key up again, under a
     /// [`super::revision_log::Pin`].
-    #[error("segment {segment} was compacted away; look the key up again")]
+    #[error("segment {segment} was removed by compaction; read the key again")]
     Moved {
         /// The number of the segment that no longer exists.
         segment: u32,
     },
     /// Background work could not be done, for lack of space perhaps. Nothing has changed.
-    #[error("background work gave up and changed nothing: {cause}; it is tried again")]
+    #[error("a background task failed without changing anything, and will be retried: {cause}")]
     Aborted {
         /// The message of the error that interrupted the work.
         cause: String,
     },
     /// A chunk of a snapshot is not what its manifest says; ask for it again.
-    #[error("snapshot chunk {number} refused: {what}; send it again")]
+    #[error("snapshot chunk {number} was rejected: {what}; send it again")]
     ChunkRefused {
         /// The index of the chunk in the snapshot, starting at 0.
         number: u32,
@@ -136,13 +140,16 @@ pub enum Error {
         what: &'static str,
     },
     /// A snapshot or its manifest cannot be used at all.
-    #[error("snapshot refused: {what}; start a new transfer")]
+    #[error("the snapshot was rejected: {what}; start a new transfer")]
     SnapshotRefused {
         /// The reason why the snapshot was rejected.
         what: &'static str,
     },
     /// A snapshot was asked to be installed, and chunks are missing.
-    #[error("snapshot is not complete: chunk {first} and {missing} in all are missing")]
+    #[error(
+        "the snapshot is incomplete: {missing} of its chunks are missing, starting with chunk \
+         {first}"
+    )]
     SnapshotIncomplete {
         /// The index of the first missing chunk.
         first: u32,
@@ -231,8 +238,8 @@ pub(crate) fn misplaced(error: Error) -> Error {
                 path,
                 found: "is a directory in place of a file, or a file in place of a directory"
                     .to_owned(),
-                remedy: "Put back what belongs there, or replace this member by a new one with an \
-                         empty directory.",
+                remedy: "Restore the original file or directory, or replace this member with a new \
+                         one that has an empty directory.",
             }
         }
         other => other,

@@ -1,8 +1,9 @@
-//! Whose data directory this is: cluster, member, and which start of it (W7).
+//! The identity of a data directory: its cluster, member and incarnation (W7).
 //!
-//! It is kept twice (see [`super::twin`]), so one damaged copy is always safe. The incarnation
-//! grows at every start, before anything else happens. A directory without a member is *unjoined*;
-//! nothing here decides to form or join a cluster.
+//! The identity is stored in two copies (see [`super::twin`]), so losing one is always safe. The
+//! incarnation counts the starts of the directory, and is incremented before anything else happens
+//! at startup. A directory without a member is *unjoined*. This module never decides to bootstrap
+//! or join a cluster.
 
 use super::error::{Error, IoContext, misplaced};
 use super::format;
@@ -205,7 +206,7 @@ impl DataDir {
                     return Err(Error::Foreign {
                         path: root(),
                         found: "is a file, not a directory".to_owned(),
-                        remedy: "Name another directory, or move that file away.",
+                        remedy: "Specify another directory, or move the file.",
                     });
                 }
                 listed => listed.map(drop).context("list", root)?,
@@ -430,8 +431,8 @@ impl DataDir {
         if displaced.map(|old| old.member_id) != Some(member) {
             return Err(Error::Foreign {
                 path: self.disk.display(""),
-                found: format!("is not that of member {member}, removed from its cluster"),
-                remedy: "Name the removed member whose directory it is.",
+                found: format!("does not belong to a removed member with ID {member}"),
+                remedy: "Specify the ID of the removed member that used this directory.",
             });
         }
         let disk = &*self.disk;
@@ -445,7 +446,7 @@ impl DataDir {
             let shown = || disk.display(part);
             if disk.exists(part).context("look for", shown)? {
                 let to = format!("{aside}/{part}");
-                disk.rename(part, &to).context("move aside", shown)?;
+                disk.rename(part, &to).context("move", shown)?;
             }
         }
         disk.sync_dir(&aside).context("sync", shown)?;
@@ -489,10 +490,9 @@ fn check_copies(
         Copies::Mixed => {
             return Err(Error::Foreign {
                 path: disk.display(""),
-                found: "has two copies of the identity file that are of different directories"
-                    .to_owned(),
-                remedy: "Put back its own, \"identity\" or \"identity.copy\", and remove the \
-                             other one.",
+                found: "contains identity files from two different data directories".to_owned(),
+                remedy: "Keep the file that belongs to this directory, \"identity\" or \
+                         \"identity.copy\", and remove the other one.",
             });
         }
         Copies::Newer(version) => {
@@ -507,14 +507,15 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
     if exists(LOG_DIR)? {
         return Err(Error::LostPromise {
             path: disk.display(""),
-            why: "there is a log, but the identity file is missing".to_owned(),
+            why: "the write-ahead log exists, but the identity file is missing".to_owned(),
         });
     }
     if exists(ETCD_DIR)? {
         return Err(Error::Foreign {
             path: disk.display(""),
-            found: "is the data directory of an etcd".to_owned(),
-            remedy: "Use an empty directory; the data of an etcd is taken over from a snapshot.",
+            found: "is an etcd data directory".to_owned(),
+            remedy: "Use an empty directory, and import the etcd data from a snapshot \
+                     (docs/migrate.md).",
         });
     }
     let directory_id = random_id(rng);

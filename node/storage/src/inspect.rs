@@ -1,7 +1,7 @@
-//! `quorate wal inspect DIR`: what is in a data directory, and what a start would make of it.
+//! `quorate wal inspect DIR`: reports the contents of a data directory and the recovery verdict.
 //!
-//! It only reads, so it is safe on a damaged directory. It rejects a directory that a member is
-//! using.
+//! The command only reads, so it is safe to run on a damaged directory. It rejects a directory that
+//! a member is using.
 
 use super::error::{Error, IoContext};
 use super::identity::{self, Copies, Identity};
@@ -294,7 +294,11 @@ impl fmt::Display for Report {
             self.vote.judged,
         )?;
         let copy = or_dash(self.watermark_copy.as_ref());
-        writeln!(f, "synced to    {} (copy outside: {copy})", self.watermark)?;
+        writeln!(
+            f,
+            "synced to    {} (watermark file: {copy})",
+            self.watermark
+        )?;
         writeln!(
             f,
             "log          {} entries from {} to {}, commit {} seen",
@@ -303,7 +307,7 @@ impl fmt::Display for Report {
         writeln!(f)?;
         writeln!(
             f,
-            "{:<14} {:>10} {:<10} {:>8} {:>6} {:>10} {:>10} {:>10}  JUDGED",
+            "{:<14} {:>10} {:<10} {:>8} {:>6} {:>10} {:>10} {:>10}  RESULT",
             "SEGMENT", "BYTES", "START", "RECORDS", "LATER", "FIRST", "LAST", "END"
         )?;
         for segment in &self.segments {
@@ -322,7 +326,7 @@ impl fmt::Display for Report {
             )?;
         }
         for leftover in &self.leftovers {
-            writeln!(f, "{leftover:<14} released; its file will be used again")?;
+            writeln!(f, "{leftover:<14} released; the file will be reused")?;
         }
         writeln!(f)?;
         for range in &self.damaged {
@@ -330,7 +334,7 @@ impl fmt::Display for Report {
             writeln!(f, "in doubt     indexes {} to {to}", range.from)?;
         }
         if let Some(why) = &self.refused {
-            return writeln!(f, "verdict      a start would be refused: {why}");
+            return writeln!(f, "verdict      the member cannot start: {why}");
         }
         writeln!(f, "verdict      {}", self.verdict)
     }
@@ -384,10 +388,10 @@ mod tests {
 directory    DIR
 identity     missing, member - of cluster -, directory -, start - (copies differ)
 vote         term 2, vote 2f (term and vote are good)
-synced to    00000001+0x10a8 (copy outside: 00000001+0x10a8)
+synced to    00000001+0x10a8 (watermark file: 00000001+0x10a8)
 log          3 entries from 0/0 to 2/3, commit 0 seen
 
-SEGMENT             BYTES START       RECORDS  LATER      FIRST       LAST        END  JUDGED
+SEGMENT             BYTES START       RECORDS  LATER      FIRST       LAST        END  RESULT
 00000001.wal        16384 continues         5      0          1          3     0x2030  clean end
 
 verdict      clean end

@@ -1,4 +1,4 @@
-//! The lock on a data directory: one process at a time, and the others are told which.
+//! The data directory lock. It admits one process at a time and records its PID for error messages.
 
 use super::error::{Error, IoContext};
 use quorate_base::env::{Disk, File, OpenMode, read_full};

@@ -1,9 +1,10 @@
-//! Which life of each peer this member has seen (W7): a disk that was wiped, swapped or rolled
-//! back does not get its old place back under its old ID. Beside them, whom a member may ask that
-//! has not heard of any other yet.
+//! The latest known incarnation of each peer (W7).
 //!
-//! [`decide`] is a pure function; [`PeersSeen`] keeps its facts in one small file and its copy.
-//! What is accepted for the first time is durable before the peer's first message is handled.
+//! A peer whose disk was wiped, swapped or rolled back must not rejoin under its old member ID. The
+//! same file stores the seed addresses that a member contacts while it knows no other member.
+//!
+//! [`decide`] is a pure function. [`PeersSeen`] stores its inputs in a small file with two copies.
+//! A newly accepted incarnation is durable before the peer's first message is handled.
 
 use super::error::{Error, is_full, misplaced};
 use super::twin::{self, Found, Small, Twin};
@@ -59,16 +60,17 @@ impl fmt::Display for PeerRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OtherDirectory => {
-                f.write_str("its data directory is not the one known under this member ID")
+                f.write_str("its data directory differs from the one recorded for this member ID")
             }
             Self::OlderStart { seen, claimed } => {
                 write!(
                     f,
-                    "it claims start {claimed} of its directory, and {seen:?} was seen"
+                    "its data directory is at incarnation {claimed}, but a later one was already \
+                     seen: {seen:?}"
                 )
             }
             Self::CopiedDirectory { .. } => {
-                f.write_str("another process runs on a copy of the same data directory")
+                f.write_str("another process is running on a copy of the same data directory")
             }
         }
     }
@@ -131,10 +133,10 @@ impl PeersSeen {
     ) -> Result<Self, Error> {
         let refused = |what: &str| Error::Foreign {
             path: disk.display(""),
-            found: format!("has {what} list of the peers that were seen ({PEERS_FILE:?})"),
-            remedy: "Replace this member by a new one with an empty directory; or, if no peer's \
-                     disk was wiped, exchanged or put back since, write the one word \"none\" into \
-                     that file: the list is begun anew.",
+            found: format!("has {what} list of known peers ({PEERS_FILE:?})"),
+            remedy: "Replace this member with a new one that has an empty directory. \
+                     Alternatively, if you are sure that no peer's disk has been wiped, swapped or \
+                     restored from a copy, write the word \"none\" to that file to reset the list.",
         };
         let mode = OpenMode::Existing;
         let found = Found::read(&*disk, PEERS_FILE, Some(directory_id), mode).map_err(misplaced)?;

@@ -1,9 +1,17 @@
-//! The verdict: what the bytes found at start mean, as two tables.
+//! Decision tables that classify the state of the WAL at startup.
 //!
-//! The first judges the first bad position p of a segment against the watermark X (everything
-//! before X is known to have been synced), the second the two copies of term and vote. One row per
-//! case, with a label and a reason; a test requires exactly one matching row for every combination.
-//! Must not know: files, how the evidence was gathered.
+//! The first table compares the first invalid position p in a segment with the watermark X.
+//! Everything before X is known to have been synced. In the last segment, that gives two cases:
+//!
+//! ```text
+//! torn     | valid records ... X ... p ...    p was never synced: truncate at p
+//! corrupt  | valid records ... p ... X ...    synced data was lost: repair from the leader
+//! ```
+//!
+//! The second table classifies the two copies of the term and vote. Each case has one row, with a
+//! label and a reason. A test requires exactly one matching row for every combination of inputs.
+//!
+//! This module must not know about files or how the evidence was gathered.
 
 use std::fmt;
 
@@ -69,8 +77,11 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::CleanEnd => "clean end",
-            Self::Torn => "torn end: the unsynced rest is cut off at the next start",
-            Self::Corrupt => "corrupt: the member repairs from the leader; a single voter halts",
+            Self::Torn => "torn end: the unsynced tail will be truncated at the next start",
+            Self::Corrupt => {
+                "corrupt: the member will repair its log from the leader, or exit if it is the \
+                 only voter"
+            }
         })
     }
 }

@@ -1,18 +1,19 @@
-//! How the files of a member share their volume: sizes that follow from the volume's own, and what
-//! is left free of it.
+//! The disk space budget: file sizes and the free space reserve, derived from the volume size.
 //!
-//! On a volume of V bytes, with a quota of Q for the history, a data directory takes at most:
+//! On a volume of V bytes, with a quota of Q bytes, a data directory uses at most:
 //!
-//! | What | Bytes |
+//! | Use | Bytes |
 //! |---|---|
-//! | log: entries for followers that lag; four spare files, two that are partly used | V/64 + 6 V/256 |
-//! | history: what is in use, half as much that is dead, two segments that are never clean | 3 Q/2 + 2 V/256 |
-//! | the same again, arriving from a leader or held for a follower | 3 Q/2 + 2 V/256 |
-//! | a segment being rewritten, another being copied | 2 V/256 |
-//! | the reserve | V/16 |
+//! | WAL: entries for lagging followers, four spare files, two partly used files | V/64 + 6 V/256 |
+//! | Revision log: live data, 50% dead data, two segments never fully compacted | 3 Q/2 + 2 V/256 |
+//! | A snapshot of it, arriving from the leader or held for a follower | 3 Q/2 + 2 V/256 |
+//! | One segment being rewritten and one being copied | 2 V/256 |
+//! | The reserve | V/16 |
 //!
-//! So a quota of a quarter fits, and leaves an eighth to the file system itself. On a large volume
-//! all but the quota have fixed sizes. Must not know: what is in the files.
+//! A quota of a quarter of the volume therefore fits, and leaves an eighth for the file system. On
+//! a large volume, everything except the quota has a fixed size.
+//!
+//! This module must not know what the files contain.
 
 use quorate_base::env::{Disk, Space};
 use std::io;

@@ -1,8 +1,9 @@
-//! An adversary with access to the data directory: every byte of every small file cut, flipped or
-//! gone, files of another member, a device that fails or is full at every single operation.
+//! Fault injection tests for the data directory.
 //!
-//! The real recovery of identity, peers, vote and log answers each time: all that was acknowledged
-//! is there, or the damage is told by a refusal that names file and remedy, or by the verdict.
+//! The tests truncate, flip or remove every byte of every small file, substitute another member's
+//! files, and make the device fail or run out of space at every operation. Each case runs the real
+//! recovery of the identity, peers, vote and WAL. Either all acknowledged data must be present, or
+//! the damage must be reported: by the verdict, or by an error that names the file and the remedy.
 
 use super::*;
 use quorate_base::env::Rng;
@@ -282,7 +283,7 @@ fn f04_a_device_that_fails_at_any_operation_loses_nothing_acknowledged() {
             let (acknowledged, result) = life(&disk);
             let error = result
                 .err()
-                .unwrap_or_else(|| panic!("{case}: nobody noticed"));
+                .unwrap_or_else(|| panic!("{case}: the fault was not reported"));
             assert!(error.is_fatal(), "{case}: {error}");
             disk.lose_power(loss);
             whole_up_to(&disk, acknowledged, &case);
@@ -311,7 +312,10 @@ fn f12_a_full_device_refuses_cleanly_and_takes_the_same_again() {
             matches!(error, Error::NoSpace { .. }) && !error.is_fatal(),
             "{error}"
         );
-        assert!(error.to_string().contains("free some space"), "{error}");
+        assert!(
+            error.to_string().contains("Free some disk space"),
+            "{error}"
+        );
         // What is there stays, also over a start on the full device.
         held.wal.sync().unwrap();
         disk.set_full(false);

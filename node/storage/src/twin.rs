@@ -1,14 +1,18 @@
-//! A small record that is kept twice: identity, term and vote, the peers seen, watermarks.
+//! Small records that are stored in two copies: identity, term and vote, peers, and watermarks.
 //!
-//! A copy says what it is, whose it is and how new, under one checksum. The two copies are files
-//! that are overwritten in place, so that a full disk keeps nobody from starting, nor from knowing
-//! its peers again. [`Twin`] writes one after the other, each synced, and what depends on the
-//! content leaves after both. So one copy that is damaged or gone is always safe: the other one
-//! holds the same, or nothing relied on the lost one yet. When both are gone, whoever keeps the
-//! record must know by other means whether there ever was one. [`Claim`] is for what is true
-//! whenever it lands, and is never synced.
-//! Must not know: what is in a record.
-//! Caveat: file systems that never overwrite (btrfs, ZFS) need room for it all the same.
+//! Each copy holds its type, owner and generation under one checksum. The two files are overwritten
+//! in place, so a full disk does not prevent a member from starting or from recognizing its peers.
+//!
+//! [`Twin`] writes and syncs one copy and then the other. Anything that depends on the new content
+//! is sent only after both syncs. Losing one copy is therefore always safe: either the other copy
+//! has the same content, or nothing has relied on the lost one yet. If both are missing, the caller
+//! must determine by other means whether the record ever existed.
+//!
+//! [`Claim`] is for statements that remain true whenever they reach the disk. It is never synced.
+//!
+//! This module must not know what a record contains.
+//!
+//! Caveat: copy-on-write file systems (btrfs, ZFS) need free space even to overwrite a file.
 
 use super::error::{Error, IoContext, is_full};
 use quorate_base::codec::{Codec, Reader};

@@ -1,6 +1,7 @@
-//! Which segments to rewrite: the oldest that are worth it, with neighbours as far as they fit.
+//! Selects the segments to compact: the oldest ones worth rewriting, plus any neighbors that fit.
 //!
-//! Decides from sizes alone. Must not know: how rewriting is done, which records are obsolete.
+//! The choice is based on sizes. This module must not know how segments are rewritten or which
+//! records are obsolete.
 
 use super::manifest::{Listed, Manifest};
 use super::segment::Segment;

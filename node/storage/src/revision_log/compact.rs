@@ -1,21 +1,25 @@
-//! Compaction: rewriting sealed segments without the records that nobody needs any more.
+//! Compaction: rewrites sealed segments without their obsolete records.
 //!
-//! A run of neighbouring segments becomes one new segment in their place, so that the order of
-//! history stays. The new segment is written and synced, the manifest is swapped, locations are
-//! moved in the key index, and the old files go when no reader's pin is left. Work is done in steps
-//! of a byte budget, which the caller paces; nothing else waits for it.
+//! A run of adjacent segments is replaced by one new segment in the same position, which preserves
+//! the order of revisions. The compactor writes and syncs the new segment, swaps the manifest, and
+//! updates the locations in the key index. The old files are removed once no reader pins them. The
+//! work proceeds in steps with a byte budget. The caller paces the steps, and nothing else waits
+//! for them.
 //!
-//! Three traps, and what keeps out of each:
-//! - *What is dropped must be obsolete durably.* The index may know of a compaction, or of a newer
-//!   row, that a crash would undo. So the swap waits until every compaction appended so far is
-//!   durable, and a row goes only when its successor is durable.
-//! - *A tombstone outlives what it hides.* Dropped while an older put of the key is still in an
-//!   earlier segment, it would bring the key back at the next start. So it goes only when every
-//!   earlier segment is free of what a compaction beyond it made obsolete (`compacted_at`).
-//! - *A location may be looked up just before it moves.* Readers pin first and look up then;
-//!   segments retired since a pin was taken stay readable until it is dropped.
+//! Three invariants make this safe:
 //!
-//! Must not know: which versions are obsolete (the predicate does), how fast to go.
+//! - *A record is dropped only when it is durably obsolete.* The index may reflect a compaction or
+//!   a newer row that a crash would undo. The swap therefore waits until every compaction appended
+//!   so far is durable, and a row is dropped only when its successor is durable.
+//! - *A tombstone outlives the puts that it hides.* If it were dropped while an earlier segment
+//!   still held an older put, the key would reappear at the next start. A tombstone is therefore
+//!   dropped only after every earlier segment has been compacted past it (`compacted_at`).
+//! - *A location stays readable after it moves.* A reader may look up a location just before
+//!   compaction moves it. Readers therefore acquire a pin before the lookup, and segments retired
+//!   after that stay readable until the pin is dropped.
+//!
+//! This module must not know which versions are obsolete (the caller's predicate decides) or how
+//! fast to run.
 
 use super::choose::{Choice, choose};
 use super::manifest::Listed;

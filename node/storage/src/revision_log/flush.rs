@@ -1,10 +1,11 @@
-//! The flusher: makes the memory tail durable, in the background and in order.
+//! The flusher: writes the in-memory tail to disk, in order and in the background.
 //!
-//! It writes whole apply batches, up to the mark that the owner allows: never ahead of the local
-//! WAL (W10). One sync serves all batches that wait. What has no room on the disk waits as well, in
-//! memory and in the WAL. A failed write or sync is final (W6), and so is whatever else keeps it
-//! from going on: the error is remembered, and nothing is written any more.
-//! Must not know: what is in a batch, what the WAL is.
+//! It writes complete apply batches, up to the mark that the owner allows, and is never ahead of
+//! the local WAL (W10). One sync covers all pending batches. If the disk is full, batches wait in
+//! memory and in the WAL. A failed write or sync is fatal (W6), as is any other error that prevents
+//! progress: the flusher records the error and stops writing.
+//!
+//! This module must not know what a batch contains or how the WAL works.
 
 use super::manifest::Listed;
 use super::scan::Opened;
@@ -206,7 +207,7 @@ impl Flush {
 fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error> {
     let sealed = match seal::seal(segment, data_end) {
         Err(error) if !error.is_fatal() => {
-            tracing::warn!(%error, "revision log: a segment is read once more");
+            tracing::warn!(%error, "cannot read back a revision log segment to seal it; retrying");
             let dropped = segment.file.drop_cache(0, 0);
             dropped.map_err(Error::read(segment.path))?;
             seal::seal(segment, data_end)

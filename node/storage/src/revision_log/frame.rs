@@ -1,11 +1,12 @@
-//! Frames: how one record looks on disk, and the checksums that guard it.
+//! Frames: the on-disk encoding of a record and its checksums.
 //!
-//! A frame is a 16-byte header, a body, and zeros up to a multiple of 8 bytes. The header has its
-//! own checksum, so that a damaged length cannot hide what follows (W1); a scan that lost its way
-//! finds the next frame on the 8-byte grid. Both checksums are seeded with the segment's nonce and
-//! the frame's offset: bytes of another segment, or written to the wrong place (F11), never
-//! validate (W4).
-//! Must not know: files, what a state machine means by a record.
+//! A frame is a 16-byte header and a body, padded with zeros to a multiple of 8 bytes. The header
+//! has a separate checksum, so a damaged length cannot hide the frames after it (W1). After damage,
+//! a scan finds the next frame by trying each 8-byte boundary. Both checksums are seeded with the
+//! segment's nonce and the frame's offset. Bytes from another segment, or bytes written to the
+//! wrong offset (F11), therefore never validate (W4).
+//!
+//! This module must not know about files or what a record means to the state machine.
 
 use super::record::{AppliedMark, MetaKind, Record, Revision};
 use quorate_base::codec::{u32_at, u64_at};

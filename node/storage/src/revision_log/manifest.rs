@@ -1,9 +1,10 @@
-//! The manifest: which segments form the log, in the order of history. Replaced as a whole, by
-//! rename, so that a crash leaves the old list or the new one (D3, D8).
+//! The manifest: the list of segments that form the log, oldest first.
 //!
-//! The last segment listed is the one being appended to; all before it are sealed. A segment file
-//! that is not listed belongs to a change that did not come about, and is removed at open.
-//! Must not know: what is in a segment.
+//! It is replaced atomically by a rename, so a crash leaves either the old list or the new one
+//! (D3, D8). The last segment listed receives appends, and all earlier ones are sealed. An unlisted
+//! segment file is left over from an incomplete change, and is removed when the log opens.
+//!
+//! This module must not know what a segment contains.
 
 use super::frame::{self, APPLIED_BYTES};
 use super::record::AppliedMark;
@@ -99,7 +100,7 @@ impl Manifest {
         let body = bytes.len().checked_sub(4).filter(|len| *len >= FIXED_BYTES);
         let body = &bytes[..body.ok_or_else(|| corrupt("manifest"))?];
         if body[..8] != MAGIC || crc32c::crc32c(body) != u32_at(bytes, body.len()) {
-            return Err(corrupt("checksum of the manifest"));
+            return Err(corrupt("manifest checksum mismatch"));
         }
         let found = u16::from_le_bytes([body[8], body[9]]);
         if found != FORMAT {
@@ -111,7 +112,7 @@ impl Manifest {
         }
         let (segments, meta) = (u32_at(body, 28) as usize, u32_at(body, 32) as usize);
         if body.len() != FIXED_BYTES + meta + segments * LISTED_BYTES {
-            return Err(corrupt("length of the manifest"));
+            return Err(corrupt("invalid manifest length"));
         }
         let (fixed, rest) = body.split_at(FIXED_BYTES);
         let (meta, segments) = rest.split_at(meta);
@@ -138,7 +139,7 @@ impl Manifest {
                 installed,
                 segments,
             }),
-            false => Err(corrupt("list of segments")),
+            false => Err(corrupt("invalid segment list")),
         }
     }
 
@@ -180,7 +181,7 @@ pub(super) fn read_whole(disk: &dyn Disk, path: &str, bytes_max: u64) -> Result<
         .map_err(Error::read(path))?;
     let len = file.len().map_err(Error::read(path))?;
     if len > bytes_max {
-        let what = "length of the file";
+        let what = "the file is too large";
         return Err(Error::Corrupt {
             path: path.to_owned(),
             segment: 0,

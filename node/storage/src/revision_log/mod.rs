@@ -1,27 +1,41 @@
-//! The revision log: append-only, segmented history of the state machine.
+//! The revision log: the append-only, segmented storage of the state machine.
 //!
-//! Records are appended in apply order, in memory; each apply batch ends with a mark that says how
-//! far the state machine has come. In the background, batches become durable, never ahead of the
-//! local WAL (W10); full segments are sealed with an index; obsolete versions are rewritten away.
-//! Recovery reads to the last complete mark, and the WAL is replayed from there.
+//! Every change to the store is a record. Records are appended in apply order and are addressed by
+//! a [`Location`], which the key index keeps in memory. Each apply batch ends with a *mark* that
+//! names the last Raft entry applied.
 //!
-//! | File | What it does |
+//! ```text
+//!   sealed segments            active segment            in-memory tail
+//! [ records | index ] ... [ records M records M ] <- [ records M records M ] <- append
+//!           ^                                   ^  flush
+//!   compaction rewrites these          last durable mark (M)
+//! ```
+//!
+//! An append only writes to memory, because the WAL already makes the entry durable. In the
+//! background, the flusher syncs complete batches, never ahead of the local WAL (W10). Full
+//! segments are sealed with an index, so startup does not read their values. Compaction rewrites
+//! sealed segments without their obsolete versions. Recovery reads up to the last complete mark,
+//! and the member replays the WAL from there.
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `record`, `frame` | records as values, and as bytes with their checksums |
-//! | `segment`, `seal`, `scan` | one file: header, footer, trailer; reading it front to back |
-//! | `manifest`, `watermark` | which segments form the log; what is known to be durable |
-//! | `tail`, `flush` | frames in memory, and how they get to disk |
-//! | `recover` | from what is on disk to the last complete mark |
-//! | `read` | records for readers, under a pin |
-//! | `choose`, `rewrite`, `compact` | rewriting segments without what nobody needs |
-//! | `scrub` | reading sealed segments again, in search of damage |
-//! | `snapshot`, `receive` | the log as chunks: sent, and received |
-//! | `peek` | one row of a log that is not open |
+//! | `record`, `frame` | Records as values, and as bytes with checksums |
+//! | `segment`, `seal`, `scan` | A segment's header, footer and trailer; sequential reads |
+//! | `manifest`, `watermark` | The list of segments; the position known to be durable |
+//! | `tail`, `flush` | Frames in memory, and writing them to disk |
+//! | `recover` | Recovery to the last complete mark |
+//! | `read` | Reading records under a pin |
+//! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
+//! | `scrub` | Rereading sealed segments to detect damage |
+//! | `snapshot`, `receive` | Sending and receiving the log in chunks |
+//! | `peek` | Reading one row of a log that is not open |
 //!
-//! May assume: one process per directory (the data directory is locked), a disk whose sync keeps
-//! what was written. Must not know: terms and votes, what keys and metas mean, sockets, time.
-//! Caveat: a single disk block that takes both the end of the last synced batch and, in another
-//! file, the watermark reads as torn; the WAL still covers that batch.
+//! This module assumes that only one process uses the directory (the data directory is locked), and
+//! that synced data is durable. It must not know about terms, votes, sockets, time, or the meaning
+//! of keys and metadata.
+//!
+//! Caveat: if one disk fault destroys both the end of the last synced batch and the watermark,
+//! which is in another file, recovery sees a torn write. The WAL still covers that batch.
 
 mod choose;
 mod compact;

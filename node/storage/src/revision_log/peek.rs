@@ -1,4 +1,4 @@
-//! One row of a revision log that is not open: read only, whatever state it is in.
+//! Reads one row from a revision log without opening or changing the log, whatever its state.
 
 use super::manifest::Manifest;
 use super::record::{AppliedMark, Location, MetaKind, Recovered};

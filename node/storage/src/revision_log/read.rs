@@ -1,9 +1,10 @@
-//! Reading records from any thread, without blocking the writer.
+//! Reads records from any thread without blocking the writer.
 //!
-//! A record is served from memory while it is in the tail, or was read lately; else by one
-//! positional read whose checksums are verified (N8). No mapping: the page cache holds what is hot,
-//! and resident memory stays small.
-//! Must not know: which records are wanted, what a key is.
+//! A record is served from memory if it is in the tail or was read recently. Otherwise it takes one
+//! positional read, and its checksums are verified (N8). Files are not memory-mapped: the page
+//! cache holds hot data, and resident memory stays small.
+//!
+//! This module must not know which records are needed or what a key is.
 
 use super::Sizes;
 use super::frame;
@@ -121,13 +122,13 @@ fn verified(frame: Bytes, segment: &Segment, location: Location) -> Result<Store
     let (nonce, offset) = (segment.nonce, location.offset());
     let header = frame::decode_header(&frame, nonce, offset)
         .filter(|header| header.frame_len() == frame.len())
-        .ok_or_else(|| corrupt("frame header"))?;
+        .ok_or_else(|| corrupt("invalid frame header"))?;
     let body = &frame[frame::HEADER_BYTES..];
     if !frame::body_is_whole(&header, body, nonce, offset) {
-        return Err(corrupt("checksum of a record"));
+        return Err(corrupt("record checksum mismatch"));
     }
     if frame::decode_record(&header, &body[..header.body_len as usize]).is_none() {
-        return Err(corrupt("body of a record"));
+        return Err(corrupt("invalid record body"));
     }
     Ok(Stored::new(frame, header))
 }
@@ -151,7 +152,10 @@ impl Handles {
         let read = read_full(handle.file.as_ref(), &mut bytes, at.offset());
         let read = read.map_err(Error::read(&segment.path))?;
         if read < bytes.len() {
-            let (path, what) = (segment.path.clone(), "record that runs past the end");
+            let (path, what) = (
+                segment.path.clone(),
+                "a record extends past the end of the segment",
+            );
             let (segment, offset) = (segment.id, at.offset());
             return Err(Error::Corrupt {
                 path,

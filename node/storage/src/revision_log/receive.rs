@@ -1,13 +1,16 @@
-//! Receiving a snapshot: chunks in any order, any number of times, across restarts; then the swap.
+//! Receives a snapshot and installs it atomically.
 //!
-//! Chunks are written into files beside the log, one for each segment and named after it: a later
-//! snapshot that contains the same segment goes on with its file. What has arrived is found again
-//! by reading it back, so that there is no record of progress that could lie. Segments that this
-//! member has already, from an earlier snapshot, are linked instead of fetched. When everything is
-//! there and verified, one rename makes it the log, together with its mark and the opaque meta
-//! (D3, D8).
-//! Assumes that nobody else receives into the same directory until the receiver is dropped.
-//! Must not know: where chunks come from, what the meta means.
+//! Chunks may arrive in any order, more than once, and across restarts. They are written to files
+//! next to the log. Each file holds one segment and is named after it, so a later snapshot with the
+//! same segment resumes the same file. The receiver finds out which chunks it has by reading them
+//! back, so there is no progress record that could be wrong. Segments that this member already has
+//! from an earlier snapshot are linked instead of fetched.
+//!
+//! Once all chunks are present and verified, one rename installs the snapshot as the log, together
+//! with its mark and opaque metadata (D3, D8).
+//!
+//! Only one receiver may use a directory at a time. This module must not know where chunks come
+//! from or what the metadata means.
 
 use super::manifest::{self, Listed, Manifest};
 use super::record::AppliedMark;
@@ -209,14 +212,14 @@ impl SnapshotReceiver {
             let number = self.contents.first_chunk(at) + lost as u32;
             return Err(Error::ChunkRefused {
                 number,
-                what: "it did not survive on this disk",
+                what: "it was damaged after it was written to this disk",
             });
         }
         let path = part.path.as_str();
         let (_, nonce) = segment::read_header(file.as_ref(), path, 0)?;
         let opened = Opened::new(file.as_ref(), path, 0, described.nonce);
         if nonce != described.nonce {
-            return Err(opened.corrupt(0, "segment, which is another one"));
+            return Err(opened.corrupt(0, "the file contains a different segment"));
         }
         let trailer = segment::sealed_trailer(&opened, described.len)?;
         seal::verify(&opened, &trailer, described.len)
@@ -297,7 +300,7 @@ impl SnapshotReceiver {
         let space = self.disk.space().map_err(Error::read(&self.dir))?;
         match is_short(space, wanted) {
             true => Err(Error::SnapshotRefused {
-                what: "there is no room for it on this disk",
+                what: "it does not fit on this disk",
             }),
             false => Ok(()),
         }
@@ -314,7 +317,7 @@ fn prepare(disk: &dyn Disk, dir: &str, contents: &Contents, manifest: &[u8]) -> 
     let nonces: BTreeSet<u64> = contents.files.iter().map(|file| file.nonce).collect();
     if nonces.len() < contents.files.len() {
         return Err(Error::SnapshotRefused {
-            what: "its manifest names a segment twice",
+            what: "its manifest lists a segment twice",
         });
     }
     let incoming = incoming(dir);
@@ -410,7 +413,7 @@ fn present_chunks(
         *present = read_full(file, &mut buffer[..want], offset).is_ok_and(|read| read == want)
             && crc32c::crc32c(&buffer[..want]) == *sum;
         beat().map_err(|error| Error::Aborted {
-            cause: format!("whoever sends the snapshot has gone: {error}"),
+            cause: format!("the snapshot sender disconnected: {error}"),
         })?;
     }
     Ok(present)

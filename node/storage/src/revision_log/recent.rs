@@ -1,9 +1,10 @@
-//! Small records read lately, verified: to read one again costs neither a system call nor a
-//! checksum.
+//! A cache of small, recently read records. A hit needs no system call and no checksum.
 //!
-//! A location names the same bytes as long as the directory lives, so nothing here is ever out of
-//! date. Records that are still in the memory tail do not come here.
-//! Must not know: files, which records are wanted.
+//! Records are verified before they are cached. A location refers to the same bytes for the
+//! lifetime of the directory, so entries never become stale. Records that are still in the
+//! in-memory tail are not cached.
+//!
+//! This module must not know about files or which records are needed.
 
 use super::record::{Location, Stored};
 use quorate_base::env::locks::Mutex;

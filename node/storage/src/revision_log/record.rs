@@ -1,6 +1,6 @@
-//! What the revision log holds, as values: records, where they stand, and what `open` finds.
+//! The value types of the revision log: records, their locations, and the results of `open`.
 //!
-//! Must not know: how a record looks on disk (`frame.rs` does), what a key means.
+//! This module must not know how a record is encoded (see `frame.rs`) or what a key means.
 
 use super::frame::{self, Header};
 use bytes::Bytes;

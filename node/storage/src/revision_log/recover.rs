@@ -1,18 +1,19 @@
-//! Opening: from what is on disk to the last complete mark.
+//! Opens the revision log and recovers it to the last complete mark.
 //!
 //! | Found | Proof that it was durable | Decision |
 //! |---|---|---|
-//! | whole records after the last mark | any | cut behind the mark: the batch never ended |
-//! | a bad frame in the last segment | none beyond it | torn: cut behind the last mark |
-//! | a bad frame in the last segment | a later mark, a footer, or the watermark | corrupt |
-//! | the last segment shorter than proved | the watermark | corrupt |
-//! | the last segment carries a footer | - | the roll was cut short: cut the footer, go on |
-//! | anything wrong in an earlier segment, or one missing | the manifest | corrupt |
-//! | a segment that is not listed | - | of a change that did not come about: removed |
+//! | Valid records after the last mark | Any | Incomplete batch: truncate after the mark |
+//! | An invalid frame in the last segment | None past the frame | Torn: truncate after the mark |
+//! | An invalid frame in the last segment | A later mark, a footer or the watermark | Corrupt |
+//! | The last segment is too short | The watermark | Corrupt |
+//! | The last segment has a footer | - | Interrupted roll: remove the footer and continue |
+//! | An earlier segment is damaged or missing | The manifest | Corrupt |
+//! | An unlisted segment | - | Left by an incomplete change: remove it |
 //!
-//! Cutting loses nothing that counts: the WAL is released only behind what was synced here, and is
-//! replayed from the mark. Every step may be repeated after a crash (N10, F9).
-//! Must not know: what a record means.
+//! Truncation loses no data. The WAL is released only up to the entry synced here, and is replayed
+//! from the mark. Every step can be repeated after a crash (N10, F9).
+//!
+//! This module must not know what a record means.
 
 use super::flush::{self, Flush};
 use super::frame::{self, Kind, Mark};
@@ -191,7 +192,7 @@ fn create(disk: &dyn Disk, dir: &str, identity: u64) -> Result<Manifest, Error> 
         if file.len().map_err(Error::read(&path))? > HEADER_BYTES {
             let (path, what) = (
                 manifest::path(dir),
-                "manifest of the segments that are there",
+                "segments exist, but the manifest is missing",
             );
             return Err(Error::Corrupt {
                 path,
@@ -235,14 +236,14 @@ pub(super) fn open_listed(
     };
     if !disk.exists(path).map_err(Error::read(path))? {
         mark!("history: a segment is missing");
-        return Err(corrupt("segment, which is missing"));
+        return Err(corrupt("the segment file is missing"));
     }
     let file = disk.open(path, mode).map_err(Error::read(path))?;
     // The number in the header is the one at creation, on another member perhaps.
     let (_, nonce) = segment::read_header(file.as_ref(), path, listed.id)?;
     match nonce == listed.nonce {
         true => Ok(file),
-        false => Err(corrupt("segment, which is another one")),
+        false => Err(corrupt("the file contains a different segment")),
     }
 }
 
@@ -258,7 +259,7 @@ fn visit_sealed(
     let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
     let len = file.len().map_err(Error::read(&path))?;
     if len != listed.len {
-        return Err(opened.corrupt(len.min(listed.len), "length of a sealed segment"));
+        return Err(opened.corrupt(len.min(listed.len), "a sealed segment has the wrong length"));
     }
     let trailer = segment::sealed_trailer(&opened, len)?;
     seal::visit_index(&opened, &trailer, &mut |found, at| {
@@ -313,7 +314,7 @@ pub(super) fn visit_tail(
             let frame_len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
             let at = Location::new(segment.id, found.offset, frame_len);
             let record = seal::recovered(&found.header, found.body(), at);
-            let corrupt = || segment.corrupt(found.offset, "body of a record");
+            let corrupt = || segment.corrupt(found.offset, "invalid record body");
             visit(record.ok_or_else(corrupt)?, at);
         }
     }
@@ -360,7 +361,7 @@ pub(super) fn examine_tail(
                 Kind::Mark => {
                     let mark = frame::decode_mark(found.body());
                     let Some(mark) = mark.filter(|mark| batch.is_ended_by(mark)) else {
-                        return Err(segment.corrupt(found.offset, "checksum of an apply batch"));
+                        return Err(segment.corrupt(found.offset, "apply batch checksum mismatch"));
                     };
                     proved = proved.max(mark.synced);
                     tail.mark = Some(mark.said);
@@ -382,7 +383,7 @@ pub(super) fn examine_tail(
     // proved means that something before `proved` is bad or missing.
     if tail.end < proved {
         mark!("history: synced bytes are damaged");
-        let what = bad.unwrap_or("bytes written before, which are missing");
+        let what = bad.unwrap_or("previously written data is missing");
         return Err(segment.corrupt(position, what));
     }
     Ok(tail)

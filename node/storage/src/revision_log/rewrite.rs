@@ -1,7 +1,7 @@
-//! One rewrite: a run of sealed segments is copied, record by record, into a new one.
+//! Copies a run of sealed segments into a new segment, record by record.
 //!
-//! What is dropped, what is kept for what it hides, and why, is in `compact.rs`.
-//! Must not know: why these segments, what becomes of the old ones.
+//! `compact.rs` explains which records are dropped and which tombstones must be kept. This module
+//! must not know why these segments were chosen or what happens to them afterward.
 
 use super::compact::{KeyIndex, Moved};
 use super::frame::{self, Header, Kind};
@@ -100,7 +100,7 @@ impl Run {
             let len = u32::try_from(found.bytes.len()).expect("frames are below 4 GiB");
             let place = Location::new(listed.id, found.offset, len);
             self.take(shared, &found.header, found.body(), place, index)
-                .ok_or_else(|| opened.corrupt(found.offset, "body of a record"))?;
+                .ok_or_else(|| opened.corrupt(found.offset, "invalid record body"))?;
             self.output.write(WRITE_BYTES)?;
         }
         self.reading = (at, scanner.position());

@@ -1,7 +1,7 @@
-//! Reading a segment from front to back, frame by frame, with every checksum verified.
+//! Reads a segment sequentially, frame by frame, and verifies every checksum.
 //!
-//! Memory is bounded: one buffer of [`READ_BYTES`], or of the longest frame.
-//! Must not know: what a frame means, what to do about a bad one (`recover.rs` decides).
+//! Memory is bounded by one buffer of [`READ_BYTES`], or of the longest frame if that is larger.
+//! This module must not know what a frame means or how to handle an invalid one (see `recover.rs`).
 
 use super::frame::{self, ALIGN_BYTES, Header};
 use crate::error::Error;
@@ -106,24 +106,24 @@ impl Scanner<'_> {
         let head = self.fill(offset, frame::HEADER_BYTES.min(left))?;
         let Some(header) = frame::decode_header(head, nonce, offset) else {
             return Ok(Step::Bad {
-                what: "frame header",
+                what: "invalid frame header",
             });
         };
         let frame_len = header.frame_len();
         if frame_len > left {
             return Ok(Step::Bad {
-                what: "frame that runs past the end",
+                what: "a frame extends past the end of the segment",
             });
         }
         let bytes = self.fill(offset, frame_len)?;
         if bytes.len() < frame_len {
             return Ok(Step::Bad {
-                what: "frame that runs past the end",
+                what: "a frame extends past the end of the segment",
             });
         }
         if !frame::body_is_whole(&header, &bytes[frame::HEADER_BYTES..], nonce, offset) {
             return Ok(Step::Bad {
-                what: "checksum of a frame",
+                what: "frame checksum mismatch",
             });
         }
         self.position = offset + frame_len as u64;

@@ -1,10 +1,11 @@
-//! Scrubbing: reading sealed segments again, so that damage is found before somebody needs what is
-//! damaged, and while other members still have it whole.
+//! Scrubbing: rereads sealed segments to detect damage early.
 //!
-//! A pass reads every sealed segment once, in steps that the caller paces. Segments that compaction
-//! makes or takes away meanwhile are read or passed over. The segment being appended to is read at
-//! every start.
-//! Must not know: how fast to go, what is done about damage.
+//! The goal is to find damage before the data is needed, while other members still have an intact
+//! copy. A pass reads every sealed segment once, in steps that the caller paces. Segments that
+//! compaction creates or removes during a pass may be skipped. The active segment is read at every
+//! start instead.
+//!
+//! This module must not know how fast to run or how damage is repaired.
 
 use super::manifest::Listed;
 use super::read::LogReader;
@@ -90,7 +91,7 @@ impl Scrubber {
                 path: segment::path(&self.shared.dir, listed.id),
                 segment: listed.id,
                 offset: self.at.1,
-                what: "bytes, which the device cannot read",
+                what: "the device cannot read the data",
             });
         }
         if let Err(error @ Error::Corrupt { .. }) = &scrubbed {

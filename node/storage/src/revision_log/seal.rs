@@ -1,10 +1,11 @@
-//! Sealing: the index, the chunk table and the trailer behind the records of a segment.
+//! Sealing: appends the index, chunk table and trailer to a segment's records.
 //!
-//! The index repeats of every record what the key index needs (all but the value), so that `open`
-//! reads footers only. The chunk table has the checksum of each full chunk before it, so that a
-//! snapshot can name them without reading the segment.
-//! Sealing reads the records back and verifies each: what was written is what is on disk.
-//! Must not know: when to seal.
+//! The index repeats everything that the key index needs from each record (all but the value), so
+//! `open` only reads footers. The chunk table has the checksum of each full chunk before it, so a
+//! snapshot can list the chunks without reading the segment. Sealing reads every record back and
+//! verifies it, to confirm that the disk holds what was written.
+//!
+//! This module must not know when to seal.
 
 use super::frame::{self, Header, Kind, PUT_FIXED_BYTES};
 use super::record::{Location, Record, Recovered};
@@ -37,7 +38,7 @@ pub(super) fn seal(segment: &Opened<'_>, data_end: u64) -> Result<(Trailer, u64)
         let want = buffer.len().min((table_at - at) as usize);
         let read = read_full(segment.file, &mut buffer[..want], at);
         if read.map_err(Error::read(segment.path))? < want {
-            return Err(segment.corrupt(at, "bytes written before, which are missing"));
+            return Err(segment.corrupt(at, "previously written data is missing"));
         }
         sums.add(&buffer[..want]);
         at += want as u64;
@@ -87,7 +88,7 @@ fn write_index<'s>(
     while let Some(found) = scanner.frame()? {
         let Frame { offset, header, .. } = found;
         note_in_trailer(&mut trailer, &header, found.body())
-            .ok_or_else(|| segment.corrupt(offset, "body of a record"))?;
+            .ok_or_else(|| segment.corrupt(offset, "invalid record body"))?;
         if encode_entry(&mut block, &header, offset, found.body()) {
             trailer.entries += 1;
         }
@@ -161,19 +162,22 @@ pub(super) fn visit_index(
         let corrupt = |what| segment.corrupt(found.offset, what);
         let body = found.body();
         if found.header.kind != Kind::Index || data_end(body) != Some(trailer.data_end) {
-            return Err(corrupt("index frame"));
+            return Err(corrupt("invalid index frame"));
         }
         let mut block = &body[8..];
         while !block.is_empty() {
-            let (header, location, item) =
-                decode_entry(&mut block, segment.id).ok_or_else(|| corrupt("index entry"))?;
+            let (header, location, item) = decode_entry(&mut block, segment.id)
+                .ok_or_else(|| corrupt("invalid index entry"))?;
             let found = recovered(&header, item, location);
-            visit(found.ok_or_else(|| corrupt("index entry"))?, location);
+            visit(
+                found.ok_or_else(|| corrupt("invalid index entry"))?,
+                location,
+            );
             entries += 1;
         }
     }
     if entries != trailer.entries {
-        return Err(segment.corrupt(trailer.data_end, "number of index entries"));
+        return Err(segment.corrupt(trailer.data_end, "wrong number of index entries"));
     }
     Ok(())
 }
@@ -264,7 +268,7 @@ pub(super) fn read_chunk_table(
     len: u64,
 ) -> Result<Vec<u32>, Error> {
     let mut scanner = segment.scan(trailer.table_at, len - TRAILER_BYTES);
-    let corrupt = || segment.corrupt(trailer.table_at, "chunk table");
+    let corrupt = || segment.corrupt(trailer.table_at, "invalid chunk table");
     let Step::Frame(found) = scanner.next()? else {
         return Err(corrupt());
     };
@@ -297,7 +301,7 @@ pub(super) fn verify(segment: &Opened<'_>, trailer: &Trailer, len: u64) -> Resul
             _ => is_data && frame::decode_record(&header, found.body()).is_some(),
         };
         if !ours {
-            return Err(segment.corrupt(offset, "frame of this kind at this place"));
+            return Err(segment.corrupt(offset, "invalid or misplaced frame"));
         }
     }
     read_chunk_table(segment, trailer, len)?;

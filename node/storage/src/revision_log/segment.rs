@@ -1,11 +1,12 @@
-//! One segment file: its header, its trailer, its name, and what is known about it in memory.
+//! A segment file: its name, header, trailer and in-memory state.
 //!
 //! ```text
 //! header 64 | records and marks ... | index frames ... | chunk table frame | trailer 128
 //!           ^ HEADER_BYTES          ^ data_end         ^ table_at          ^ length - 128
 //! ```
-//! An unsealed segment ends after its last record. Must not know: which segments form the log
-//! (`manifest.rs`), how sealing comes about (`seal.rs`).
+//!
+//! An unsealed segment ends after its last record. This module must not know which segments form
+//! the log (see `manifest.rs`) or how they are sealed (see `seal.rs`).
 
 use super::frame;
 use super::record::AppliedMark;
@@ -107,10 +108,10 @@ pub(super) fn read_header(file: &dyn File, path: &str, id: u32) -> Result<(u32, 
         what,
     };
     if read < header.len() || header[..8] != HEADER_MAGIC {
-        return Err(corrupt("segment header"));
+        return Err(corrupt("invalid segment header"));
     }
     if crc32c::crc32c(&header[..60]) != u32_at(&header, 60) {
-        return Err(corrupt("checksum of the segment header"));
+        return Err(corrupt("segment header checksum mismatch"));
     }
     check_version(path, &header)?;
     Ok((u32_at(&header, 12), u64_at(&header, 16)))

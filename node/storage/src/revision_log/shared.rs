@@ -1,13 +1,13 @@
-//! State that the appender, readers, the flusher and the compactor share, and who guards what.
+//! The state shared by the appender, readers, flusher and compactor, and its locks.
 //!
-//! | Guarded by | What | Held for |
+//! | Lock | Protects | Held for |
 //! |---|---|---|
-//! | `view` | memory tail, known segments, pins | a copy of at most one chunk; never IO |
-//! | `progress` | marks to flush, limits, what is synced | a few instructions |
-//! | `flush` | the file being written | writes and syncs of the tail |
-//! | `manifest` | the list of segments on disk | writing it: a few syncs |
+//! | `view` | In-memory tail, known segments, pins | Copying at most one chunk; never I/O |
+//! | `progress` | Marks to flush, limits, synced position | A few instructions |
+//! | `flush` | The file being written | Writing and syncing the tail |
+//! | `manifest` | The list of segments on disk | Writing the list, which takes a few syncs |
 //!
-//! Taken in the order `flush`, `manifest`, `view`, `progress`; the appender takes only the last
+//! The lock order is `flush`, `manifest`, `view`, `progress`. The appender acquires only the last
 //! two.
 
 use super::flush::Flush;
@@ -151,14 +151,14 @@ impl Shared {
     pub fn end(&self, error: &Error) -> Error {
         let first = error.to_string();
         if self.failure.set(first.clone()).is_ok() {
-            tracing::error!(%error, "revision log: nothing more is written, the member must stop");
+            tracing::error!(%error, "the revision log failed; the member must stop");
         }
         Error::Stopped { first }
     }
 
     pub fn note_damage(&self, error: &Error) {
         if self.damage.set(error.to_string()).is_ok() {
-            tracing::error!(%error, "stored history of this member is damaged");
+            tracing::error!(%error, "this member's revision log is damaged");
         }
     }
 

@@ -1,9 +1,11 @@
 //! Snapshots: the log up to its last durable mark, as chunks that can be read in any order.
 //!
-//! Taking one copies only the unsealed tail: sealed segments are linked into a directory of the
-//! snapshot, where compaction cannot reach them. The manifest names every chunk's checksum; its own
-//! digest names the snapshot. The directory goes with the last handle, or at the next start.
-//! Must not know: who receives it, what the opaque meta means.
+//! Creating a snapshot copies only the unsealed tail. Sealed segments are linked into a snapshot
+//! directory, where compaction cannot remove them. The snapshot's manifest lists the checksum of
+//! every chunk, and the manifest's digest identifies the snapshot. The directory is removed when
+//! the last handle is dropped, or at the next start.
+//!
+//! This module must not know who receives the snapshot or what its opaque metadata means.
 
 use super::frame::{self, APPLIED_BYTES};
 use super::manifest::Listed;
@@ -108,7 +110,7 @@ impl Contents {
         }
         if body[8..10] != FORMAT.to_le_bytes() || u32_at(body, 16) as usize != CHUNK_BYTES {
             return Err(refuse(
-                "its format is not known to this version; upgrade this member",
+                "this version does not support its format; upgrade this member",
             ));
         }
         let (count, meta_len) = (u32_at(body, 20) as usize, u32_at(body, 24) as usize);
@@ -314,7 +316,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         let want = (listed.len - offset).min(CHUNK_BYTES as u64) as usize;
         let read = read_full(file.as_ref(), &mut buffer[..want], offset);
         if read.map_err(Error::read(&path))? < want {
-            return Err(opened.corrupt(offset, "bytes written before, which are missing"));
+            return Err(opened.corrupt(offset, "previously written data is missing"));
         }
         sums.push(crc32c::crc32c(&buffer[..want]));
         offset += want as u64;
@@ -438,7 +440,7 @@ impl Snapshot {
         let read = read_full(file.as_ref(), &mut wire[1..], place.offset);
         let read = read.map_err(Error::read(&path))?;
         if read < place.len || crc32c::crc32c(&wire[1..]) != place.sum {
-            let (offset, what) = (place.offset, "checksum of a chunk");
+            let (offset, what) = (place.offset, "chunk checksum mismatch");
             return Err(Error::Corrupt {
                 path,
                 segment: 0,
@@ -473,7 +475,7 @@ pub(super) fn unpack<'w>(
             let len = lz4_flex::block::decompress_into(packed, scratch);
             &scratch[..len.map_err(|_| "it cannot be decompressed")?]
         }
-        _ => return Err("its compression is not known"),
+        _ => return Err("its compression format is unknown"),
     };
     match bytes.len() == place.len && crc32c::crc32c(bytes) == place.sum {
         true => Ok(bytes),

@@ -1,8 +1,9 @@
-//! The part of the log that is not on disk yet: frames in memory, in order, shared with readers.
+//! The in-memory tail: frames that are not on disk yet, in order and shared with readers.
 //!
-//! Frames are gathered in an open chunk; a chunk that is full or about to be written is frozen,
-//! after which readers and the flusher share it without copying. A frame never spans chunks.
-//! Must not know: files, what is in a frame.
+//! Frames are collected in an open chunk. The chunk is frozen when it is full or about to be
+//! written. Readers and the flusher then share it without copying. A frame never spans chunks.
+//!
+//! This module must not know about files or what a frame contains.
 
 use bytes::Bytes;
 use std::collections::VecDeque;

@@ -1,6 +1,7 @@
-//! The watermark: a lazy claim of "durable up to here", outside the segments.
+//! The watermark: a position up to which the log is known to be durable.
 //!
-//! Must not know: what the claim is used for (`recover.rs` tells torn from damaged by it).
+//! It is stored outside the segments and updated lazily. This module must not know how it is used:
+//! `recover.rs` needs it to distinguish a torn write from damage.
 
 use crate::error::Error;
 use crate::twin::{Claim, Found, Small};

@@ -1,7 +1,8 @@
-//! The segment files of a log: begun, recycled, kept in reserve (W8, W9).
+//! Creates, recycles and preallocates WAL segment files (W8, W9).
 //!
-//! A file in reserve is fully allocated and holds zeros or an older life's records, which never
-//! validate again. It gets its header before it gets its name, so that a visible segment is whole.
+//! A spare file is fully allocated. It contains zeros, or records from its previous use, which
+//! never validate again. Its header is written before it is renamed, so a visible segment is always
+//! valid.
 
 use super::WalOptions;
 use super::segment::{self, SegmentHeader};
@@ -101,7 +102,7 @@ impl Files {
             path: self.disk.display(&self.dir),
             bytes,
         };
-        if !has_room(&*self.disk, bytes).context("look for room at", shown)? {
+        if !has_room(&*self.disk, bytes).context("check the capacity of", shown)? {
             return Err(no_space());
         }
         let file = self

@@ -1,9 +1,11 @@
-//! Plays the records of a surveyed log: what entries it holds, and which are in doubt.
+//! Replays the records of a surveyed log to find its entries, and which of them are in doubt.
 //!
-//! Up to the first damage everything is whole. Behind it, whole records are kept apart
-//! (*salvaged*): they were written once, but whether the lost bytes cut or replaced them is
-//! unknown. The doubt ends with a `Repaired` record, which is written when the leader has confirmed
-//! the log, or with a restart behind a snapshot while nothing was under repair.
+//! Everything before the first damage is intact. Valid records after the damage are kept separately
+//! (*salvaged*). They were written at some point, but the lost bytes may have truncated or replaced
+//! them.
+//!
+//! The doubt is resolved by a `Repaired` record, which is written once the leader has confirmed the
+//! log. It is also resolved when the log restarts after a snapshot while no repair is in progress.
 
 use super::record::Item;
 use super::segment::{SegmentHeader, Start};

@@ -1,11 +1,29 @@
-//! The write-ahead log: the durable Raft log with term and vote (`docs/on-disk-format.md`).
+//! The write-ahead log (WAL): the durable Raft log, term and vote.
 //!
-//! [`Wal::append`] encodes a batch into one buffer and writes it once; [`Wal::sync`] makes all that
-//! was appended durable. The two are different operations, so that one sync serves many batches.
-//! Rules W1-W10 of the correctness reference; which file keeps which is in their comments.
-//! Assumes one owner that calls from one thread, and that the incarnation grows at every start.
-//! Must not know: what commands mean, which entries are committed (it carries a hint), the network.
-//! Caveat: any error for which [`Error::is_fatal`] holds ends the log; it takes nothing more (W6).
+//! The log is a sequence of preallocated segment files. Records are only appended: even truncating
+//! a conflicting suffix of the Raft log is a record. `docs/on-disk-format.md` has the byte layout.
+//!
+//! ```text
+//! 00000001.wal  | header | entry | entry | ... | seal |
+//! 00000002.wal  | header | entry | cut | entry | mark | unused space ...
+//! vote, vote.copy            term and vote
+//! watermark, watermark.copy  a position known to have been synced
+//! ```
+//!
+//! [`Wal::append`] encodes a batch into one buffer and writes it once. [`Wal::sync`] makes all
+//! appended batches durable. They are separate operations so that one sync can cover many batches.
+//!
+//! Each record includes the checksum of the previous record and a *watermark*, the position that
+//! had been synced when it was written. At startup, the highest watermark shows whether an invalid
+//! record is a torn write, which is safe to truncate, or damage to acknowledged data (see
+//! [`crate::recovery`]). The log follows rules W1-W10 in `docs/scenarios.md`, and each file cites
+//! the rules that it implements.
+//!
+//! This module assumes one owner on one thread, and that the incarnation increases at every start.
+//! It must not know about the network, what commands mean, or which entries are committed (it only
+//! stores a hint).
+//!
+//! Caveat: after any error for which [`Error::is_fatal`] is true, the log rejects all writes (W6).
 
 mod files;
 mod fold;
@@ -218,8 +236,7 @@ impl Wal {
     pub fn note_commit(&mut self, commit: EntryId) {
         assert!(
             self.shape.contains(commit),
-            "entry {commit} is said to be committed, and the log, which ends with {}, does not hold \
-             it",
+            "entry {commit} is reported as committed, but it is not in the log, which ends at {}",
             self.shape.last()
         );
         self.commit = commit;
@@ -407,7 +424,7 @@ fn check_membership(membership: &Membership) -> Result<(), Error> {
     let (bytes, bytes_max) = (membership.leave_context.len(), LEAVE_CONTEXT_BYTES_MAX);
     if bytes > bytes_max {
         return Err(Error::TooLarge {
-            what: "the context of a membership",
+            what: "a membership context",
             bytes,
             bytes_max,
         });

@@ -1,7 +1,7 @@
-//! Opening a log: read everything from the device, judge it, act on the verdict.
+//! Opens the WAL: reads everything from the device, determines the verdict, and acts on it.
 //!
-//! Reading changes nothing. What recovery then writes may be interrupted anywhere, any number of
-//! times: the next start finds evidence that leads to the same log (N10, F9).
+//! Reading changes nothing. The writes of recovery can be interrupted at any point, any number of
+//! times, and the next start still recovers the same log (N10, F9).
 
 use super::fold::{DamagedRange, Folded, SegmentState, fold};
 use super::record::{Position, Stamp};
@@ -207,7 +207,7 @@ pub(super) fn examine(
         options.segment_bytes >= super::SEGMENT_BYTES_MIN,
         "segments hold at least one block"
     );
-    let space = disk.space().context("look at", || disk.display(""))?;
+    let space = disk.space().context("inspect", || disk.display(""))?;
     let bytes_max = u32::try_from(segment_bytes_max(space.total_bytes)).unwrap_or(u32::MAX);
     options.segment_bytes = options.segment_bytes.min(bytes_max);
     let mode = OpenMode::Existing;
@@ -303,8 +303,8 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
         return Err(Error::Foreign {
             path: disk.display(path),
             found: "is a log segment of another data directory".to_owned(),
-            remedy: "Put back the directory's own log, or start over with an empty directory as a \
-                     new member.",
+            remedy: "Restore this directory's own log, or join as a new member with an empty \
+                     directory.",
         });
     }
     let lost = |why| {
@@ -320,8 +320,8 @@ fn refuse(disk: &dyn Disk, dir: &str, options: &WalOptions, found: &Found) -> Re
     let (written, now) = (found.survey.incarnation, options.incarnation);
     if written >= now {
         return lost(format!(
-            "the log was written by start {written} of this directory, and this would be start \
-             {now}: the identity file has gone back"
+            "the log was written by incarnation {written} of this directory, but this start would \
+             be incarnation {now}: the identity file was rolled back"
         ));
     }
     Ok(())

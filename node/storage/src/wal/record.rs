@@ -1,10 +1,12 @@
-//! One record of the log: its bytes, and how it is told apart from everything else (W1, W4).
+//! The encoding and validation of a WAL record (W1, W4).
 //!
-//! A record is a header of 48 bytes and a payload, padded with zeros to 8. The header has its own
-//! checksum, so that a damaged length cannot hide what follows; the second one covers header and
-//! payload. Both are seeded with log ID, segment and incarnation, the first also with the offset:
-//! bytes of another log, another life of the segment or another place never validate. Each record
-//! names the checksum of the one before it: that is the chain.
+//! A record is a 48-byte header and a payload, padded with zeros to a multiple of 8 bytes. The
+//! header has a separate checksum, so a damaged length cannot hide the records after it. A second
+//! checksum covers the header and the payload.
+//!
+//! Both checksums are seeded with the log ID, segment number and incarnation, and the first also
+//! with the offset. Bytes from another log, a previous use of the file, or another offset therefore
+//! never validate. Each record also contains the checksum of the previous record, forming a chain.
 
 use quorate_base::codec::{
     Codec, DecodeError, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at, u64_at,
@@ -150,7 +152,7 @@ pub(crate) fn push(
     let payload_bytes = buf.len() - start - HEADER_BYTES;
     assert!(
         payload_bytes <= PAYLOAD_BYTES_MAX,
-        "payload of {payload_bytes} bytes was not refused"
+        "an oversized payload of {payload_bytes} bytes was not rejected"
     );
     buf.resize(start + record_bytes(payload_bytes), 0);
     let length_and_kind = payload_bytes as u32 | (kind as u32) << 24;

@@ -1,6 +1,7 @@
-//! Reads one segment: its records up to the first bad position, and what lies behind that (W3).
+//! Scans one segment: its records up to the first invalid position, and any records after it (W3).
 //!
-//! A pure function of the bytes. It judges nothing: that needs the whole log ([`super::survey`]).
+//! The scan is a pure function of the bytes. It reaches no verdict, because that requires the
+//! entire log (see [`super::survey`]).
 
 use super::record::{self, HEADER_BYTES, Header, HeaderReader, Item, Position};
 use super::segment::{BLOCK_BYTES, SegmentHeader};

@@ -1,8 +1,8 @@
-//! A segment file: its name and its header, which fills its first blocks, mostly one.
+//! A segment file's name and header. The header fills the first blocks of the file, usually one.
 //!
-//! The header says where the log stood when the segment began: the entry before it and the
-//! membership in force there. A log cut free of its older segments therefore still knows where it
-//! starts (C7), and a log that restarts behind a snapshot needs nothing but a new segment.
+//! The header records the state of the log when the segment was started: the preceding entry and
+//! the membership at that entry. A log therefore knows where it starts even after its older
+//! segments are released (C7). Restarting the log after a snapshot only requires a new segment.
 
 use super::record::Position;
 use quorate_base::codec::{Codec, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at};

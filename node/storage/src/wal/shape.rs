@@ -1,6 +1,6 @@
-//! The shape of the log in memory: terms and memberships by index, without any payload.
+//! An in-memory summary of the log: terms and memberships by index, without payloads.
 //!
-//! What a segment header needs to say where the log stands, after any number of cuts (C7).
+//! It provides the log state for a new segment header, after any number of truncations (C7).
 
 use quorate_base::codec::membership_bytes_max;
 use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta, Term};

@@ -1,6 +1,6 @@
-//! Puts the scanned segments in order and gathers the evidence about each.
+//! Orders the scanned segments and collects the evidence about each one.
 //!
-//! Pure. Used alike by recovery, which acts on it, and by `quorate wal inspect`, which only prints.
+//! This module does no I/O. Recovery acts on its result, and `quorate wal inspect` prints it.
 
 use super::record::{Item, Position};
 use super::scan::Scan;

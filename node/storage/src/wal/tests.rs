@@ -1,4 +1,4 @@
-//! The log on a real directory: what goes in comes out, and where each file stands.
+//! Tests the WAL in a real directory: entries are read back as written, and files are as expected.
 
 use super::*;
 use crate::recovery::Verdict;
@@ -147,7 +147,7 @@ fn a_commit_index_is_believed_only_of_the_entry_it_was_written_for() {
 }
 
 #[test]
-#[should_panic(expected = "entry 2/2 is said to be committed")]
+#[should_panic(expected = "entry 2/2 is reported as committed")]
 fn a_log_is_not_told_that_an_entry_is_committed_which_it_does_not_hold() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();

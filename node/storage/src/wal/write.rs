@@ -1,8 +1,10 @@
-//! How the log writes: room before anything is put, records into one buffer, few writes, segments
-//! one after the other (W8).
+//! The WAL's write path.
 //!
-//! Everything here may leave the log half-way when the device fails; [`Wal::guarded`] then ends it
-//! for good. Must not know: who waits for what.
+//! It reserves space before it writes anything, encodes records into one buffer to minimize writes,
+//! and finishes each segment before it writes to the next (W8).
+//!
+//! If the device fails, any function here may leave the log partially updated. [`Wal::guarded`]
+//! then stops the log permanently. This module must not know which callers are waiting for a write.
 
 use super::Position;
 use super::files;
@@ -69,7 +71,7 @@ impl Wal {
         let last = self.shape.last().index;
         assert!(
             from <= last.next(),
-            "entry {} leaves a hole behind {last}",
+            "entry {} leaves a gap after {last}",
             first.id
         );
         if from <= last {

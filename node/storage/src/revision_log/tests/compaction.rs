@@ -1,4 +1,4 @@
-//! Compaction: what may go, what must stay, and that nobody notices.
+//! Tests which records compaction drops and keeps, and that it does not affect readers.
 
 use super::harness::{DIR, Machine, small};
 use crate::revision_log::{Compacted, Error, MetaKind, Options};

@@ -1,5 +1,6 @@
-//! A crash at every change of the disk, and again at every change of the recovery: the log opens,
-//! holds what was synced, and is the state of some mark.
+//! Injects a crash at every disk change, and again at every change that recovery makes.
+//!
+//! Each time, the log must open, contain all synced data, and match the state at some mark.
 
 use super::harness::{Machine, Plain};
 use crate::revision_log::{Compacted, Error, MetaKind};

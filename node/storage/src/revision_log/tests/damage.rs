@@ -1,5 +1,7 @@
-//! Bit rot and lost bytes: an error that names the place, or what was never synced is cut; never
-//! wrong data, never a silently shorter history.
+//! Tests bit rot and lost bytes.
+//!
+//! The log must either return an error that names the location, or truncate data that was never
+//! synced. It must never return wrong data or silently lose revisions.
 
 use super::harness::{DIR, Machine, Plain, filled, small};
 use crate::revision_log::{Error, MetaKind, Scrubbed, Scrubber};

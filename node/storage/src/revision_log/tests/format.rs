@@ -1,5 +1,7 @@
-//! Bytes on disk: an accidental change of format fails here. An intended one shows in the diff of
-//! `golden/`, with its version number; `UPDATE_GOLDEN=1` rewrites it.
+//! Golden tests of the on-disk format.
+//!
+//! An accidental format change fails here. An intended one appears in the diff of `golden/`, with
+//! its version number. Set `UPDATE_GOLDEN=1` to rewrite the files.
 
 use super::harness::{Machine, small};
 use crate::revision_log::{MetaKind, Options};

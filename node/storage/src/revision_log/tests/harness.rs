@@ -1,4 +1,4 @@
-//! A small state machine over the log, and the words that tests are written in.
+//! A small state machine on top of the log, and helpers for the tests.
 
 use crate::revision_log::{
     AppliedMark, Compacted, Compactor, Error, Flushed, KeyIndex, Location, MetaKind, Opened,

@@ -1,4 +1,4 @@
-//! Tests of the revision log, on a disk in memory that can lose, tear and rot what it holds.
+//! Tests of the revision log, on an in-memory disk that can lose, tear and corrupt data.
 
 mod compaction;
 mod crash;

@@ -1,4 +1,4 @@
-//! Any sequence of operations, restarts and power losses, compared with an index in memory.
+//! Compares the log with an in-memory index under random operations, restarts and power losses.
 
 use super::harness::{Machine, Plain};
 use crate::revision_log::{Compacted, MetaKind};

@@ -1,4 +1,5 @@
-//! Snapshots: taken at a mark, sent in any order, resumed after a restart, swapped in as a whole.
+//! Tests that snapshots are taken at a mark, accept chunks in any order, resume after a restart,
+//! and are installed atomically.
 
 use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;

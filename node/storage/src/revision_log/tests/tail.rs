@@ -1,4 +1,4 @@
-//! The memory tail and the flusher: what is readable when, and what becomes durable when.
+//! Tests when records become readable and durable, in the in-memory tail and the flusher.
 
 use super::harness::{Machine, small};
 use crate::revision_log::tail::Tail;
