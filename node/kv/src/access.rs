@@ -1,5 +1,7 @@
-//! Whether a user may do something. One function says what a request touches, with all that is
-//! nested in it and both branches; it is asked when the request comes, and again when it is
+//! Authorization: checks whether a user may perform a request.
+//!
+//! One function lists everything that a request accesses, including nested operations and both
+//! branches of a transaction. The check runs when the request arrives, and again when it is
 //! applied.
 
 use super::auth::{AuthError, Credentials, Rights, TokenDigest};

@@ -1,4 +1,4 @@
-//! Alarms: while one is raised, every member refuses some kinds of write.
+//! Alarms. While an alarm is active, every member rejects certain kinds of writes.
 
 use quorate_base::codec::codec;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The state on its way into a file, and a state that is made of another store's.
+//! Backs up the store to a snapshot file, and imports the state of another store.
 
 use super::auth::{AuthStatus, Permission, Row, User};
 use super::error::{Error, Fatal};

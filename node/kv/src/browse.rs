@@ -1,7 +1,8 @@
-//! The keys as people look at them: one level of a tree, and a search.
+//! Key browsing: lists one level of the key tree, or searches the keys.
 //!
-//! Both give a page of one revision for a bounded amount of work, and say where to go on.
-//! Must not know: who asks; only which keys it may see.
+//! Both operations do a bounded amount of work. They return one page at a single revision, and the
+//! key at which to continue. This module must not know who the caller is, only which keys it may
+//! read.
 
 use super::error::Error;
 use super::index::{Piece, Survey, Version};
@@ -234,7 +235,7 @@ impl<'a> Scan<'a> {
                 Some(version) => take(entry.key(), version),
                 None => Continue(()),
             },
-            Piece::Many { .. } => unreachable!("no sums were asked for"),
+            Piece::Many { .. } => unreachable!("sums were not requested"),
         })
     }
 

@@ -1,8 +1,8 @@
-//! One command's writes: all at one main revision, visible to readers together.
+//! The writes of one command. They share a main revision and become visible atomically.
 //!
-//! The lock is taken at the first write and kept to the end of a small command. Before IO it is
-//! given back; readers then see the state before the command, because they see nothing above the
-//! published revision.
+//! The index lock is acquired at the first write, and a small command holds it to the end. The lock
+//! is released before any I/O. Readers then still see the state before the command, because they
+//! ignore versions above the published revision.
 
 use super::digest::Digest;
 use super::error::Fatal;

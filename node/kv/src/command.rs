@@ -1,7 +1,8 @@
-//! What an entry of the Raft log tells the state machine to do, and its bytes.
+//! The commands that Raft log entries carry to the state machine, and their encoding.
 //!
-//! First byte: format version. Then eight bytes for the time, which the leader fills in; who waits,
-//! the operation, and who asked, as the table at the end of this file says.
+//! The first byte is the format version. The next eight bytes are the timestamp, which the leader
+//! fills in. The request ID, the operation and the caller follow, as defined by the table at the
+//! end of this file.
 
 use super::alarms::Alarm;
 use super::auth::{AuthOp, Credentials, Login};

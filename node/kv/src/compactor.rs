@@ -1,8 +1,11 @@
-//! The background half of compaction: removes from the index what no reader may ask for any more,
-//! chunk by chunk, tells the revision log which records died, and has it rewrite segments.
+//! The background phase of compaction.
 //!
-//! Needs no thread of its own: whoever drives it calls [`Compactor::step`] again and again, as
-//! fast as the disk may be used for this. What clients see does not depend on how far it has come.
+//! The compactor removes versions that can no longer be read from the index, one chunk at a time.
+//! It reports the dead records to the revision log and has it rewrite segments.
+//!
+//! It needs no dedicated thread. The caller invokes [`Compactor::step`] repeatedly, at the rate
+//! that its disk budget allows. The results that clients see do not depend on the compactor's
+//! progress.
 
 use super::index::Want;
 use super::state::{CHUNK_ENTRIES, Shared};

@@ -1,8 +1,8 @@
-//! Counts of what is left after a page, for clients that list an old revision page by page.
+//! Caches the number of remaining keys for clients that paginate an old revision.
 //!
-//! The tree counts the newest state only. A page of an older one would have to count all that
-//! follows it by walking, each page anew. What is alive at a revision never changes, so the count
-//! behind a page follows from the count of the page.
+//! The tree only has counts for the latest revision. Without this cache, every page of an older
+//! revision would have to scan all remaining keys to count them. The keys at a given revision never
+//! change, so the count for the next page can be derived from the count for the current one.
 
 use super::types::Interval;
 use bytes::Bytes;

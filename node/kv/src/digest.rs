@@ -1,7 +1,7 @@
-//! The rolling digest of everything the state machine has done.
+//! A rolling digest of every change that the state machine has made.
 //!
-//! Two members at the same applied index have the same digest, or one of them is wrong (N11, G17).
-//! It covers effects, not requests, in their order; it costs one CRC per record.
+//! Two members at the same applied index must have the same digest (N11, G17). The digest covers
+//! the effects of commands in order, not the requests. It costs one CRC per record.
 
 use quorate_storage::revision_log::Record;
 

@@ -1,6 +1,6 @@
-//! Why a request is refused, alike on every member, and why a member must stop.
+//! Errors that reject a request identically on every member, and errors that stop a member.
 //!
-//! The texts for clients live in one table, `service/errors.rs`; here is what happened.
+//! The texts here describe the cause. `service/errors.rs` maps them to the errors that clients see.
 
 use super::auth::AuthError;
 use super::types::Revision;
@@ -29,7 +29,8 @@ pub enum Error {
     TooManyOps,
     /// A transaction's compares and ranges would scan too many keys in total.
     #[error(
-        "the compares and ranges of the txn look at more than {keys_max} keys: narrow their ranges, or split it"
+        "the compares and ranges of the transaction scan more than {keys_max} keys: narrow the \
+         key ranges, or split the transaction"
     )]
     TooManyKeys {
         /// The limit: the number of keys in the store, but at least 100,000.
@@ -37,7 +38,8 @@ pub enum Error {
     },
     /// A transaction's ranges would return too much data in total.
     #[error(
-        "the ranges of the txn answer with more than {bytes_max} bytes: narrow them, or ask for keys only"
+        "the ranges of the transaction return more than {bytes_max} bytes: narrow the key ranges, \
+         or request keys only"
     )]
     AnswerTooLarge {
         /// The limit in bytes: the store's size in use, but at least 64 MiB.
@@ -80,7 +82,7 @@ pub enum Error {
     #[error("member ID already exist")]
     MemberIdExists,
     /// The member to add has the ID of a removed member. IDs are never reused.
-    #[error("this member ID was removed and never returns")]
+    #[error("this member ID was removed from the cluster and cannot be reused")]
     MemberIdRemoved,
     /// Another member already uses one of the peer URLs.
     #[error("Peer URLs already exists")]
@@ -92,11 +94,11 @@ pub enum Error {
     #[error("can only promote a learner member")]
     NotLearner,
     /// A bootstrap command reached a cluster that already has an identity or members.
-    #[error("the cluster is bootstrapped already")]
+    #[error("the cluster is already bootstrapped")]
     AlreadyBootstrapped,
     /// This member cannot read its own history; others may. From readers only: while applying,
     /// the same trouble is [`Fatal`].
-    #[error("the history cannot be read here: {0}")]
+    #[error("this member cannot read its revision log: {0}")]
     Unreadable(String),
 }
 
@@ -117,7 +119,8 @@ impl From<revision_log::Error> for Error {
 pub enum Fatal {
     /// A committed entry cannot be decoded: it is damaged, or a newer version wrote it.
     #[error(
-        "entry {index} cannot be read ({reason}): this member is older than the one that wrote it, or the entry is damaged; install the version the other members run"
+        "Raft log entry {index} cannot be read ({reason}): it is damaged, or a newer version \
+         wrote it; install the version that the other members run"
     )]
     UnreadableCommand {
         /// The entry's index in the Raft log.
@@ -136,13 +139,13 @@ pub enum Fatal {
         max: FeatureLevel,
     },
     /// The membership record in the revision log cannot be decoded.
-    #[error("the membership data cannot be read ({0}): install the version that wrote it")]
+    #[error("cannot decode the stored membership ({0}): install the version that wrote it")]
     UnreadableMembers(DecodeError),
     /// A record of a revision's author cannot be decoded.
-    #[error("the authors of the history cannot be read ({0}): install the version that wrote them")]
+    #[error("cannot decode the author of a revision ({0}): install the version that wrote it")]
     UnreadableAuthors(DecodeError),
     /// A stored lease, alarm, user, role or auth status cannot be decoded.
-    #[error("a lease, user or role cannot be read ({0}): install the version that wrote it")]
+    #[error("cannot decode a lease, alarm, user or role ({0}): install the version that wrote it")]
     UnreadableRow(DecodeError),
     /// The revision log cannot be opened, read or written.
     #[error(transparent)]

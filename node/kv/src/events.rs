@@ -1,7 +1,7 @@
-//! The history as events, in the order in which they happened. Applying makes none: they are read
-//! from the revision log by whoever wants them.
+//! Reads past changes as watch events, in revision order.
 //!
-//! Must not know: who watches, streams.
+//! Applying a command creates no events. Consumers read them from the revision log when they need
+//! them. This module must not know about watchers or streams.
 
 use super::error::Error;
 use super::index::{Version, Want};
@@ -248,6 +248,6 @@ fn read(pin: &Pin, written: &Written) -> Result<Write, Error> {
             keys,
             sub: written.sub,
         }),
-        other => panic!("at {} stands {other:?}", written.location),
+        other => panic!("unexpected record at {}: {other:?}", written.location),
     })
 }

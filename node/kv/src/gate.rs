@@ -1,7 +1,7 @@
-//! The one check that a command passes before it is proposed, on a leader and on a follower.
+//! The admission check that every command passes before it is proposed, on leaders and followers.
 //!
-//! Every member must be able to apply what is in the log. A command that passes here decodes, and
-//! applying it gives a result or the same error on every member.
+//! Every member must be able to apply every log entry. A command that passes this check can be
+//! decoded, and applying it returns either a result or the same error on every member.
 
 use super::command::{Command, MemberOp, Op};
 use super::leases::LeaseOp;
@@ -16,10 +16,10 @@ const PUBLISHED_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Inadmissible {
     /// This version cannot read it, so others might not either.
-    #[error("it cannot be read: {0}")]
+    #[error("the command cannot be decoded: {0}")]
     Unreadable(#[from] DecodeError),
     /// The encoded command exceeds the size limit.
-    #[error("it has {bytes} bytes, and the limit is {bytes_max}")]
+    #[error("the command is {bytes} bytes, and the limit is {bytes_max}")]
     TooLarge {
         /// The size of the encoded command.
         bytes: usize,
@@ -27,16 +27,16 @@ pub enum Inadmissible {
         bytes_max: usize,
     },
     /// A change of the membership travels as a call, which the leader checks.
-    #[error("it changes the membership, which only the leader may propose")]
+    #[error("the command is a membership change, which only the leader may propose")]
     Membership,
     /// The command is a lease checkpoint, which only the leader may propose.
-    #[error("it says what remains of leases, which only the leader knows")]
+    #[error("the command is a lease checkpoint, which only the leader may propose")]
     Checkpoint,
     /// Only the leader may raise the feature level, because it must check every member first.
-    #[error("it changes the version of the cluster, which only the leader may propose")]
+    #[error("the command changes the cluster version, which only the leader may propose")]
     FeatureLevel,
     /// A member publishes its own name and addresses only.
-    #[error("it publishes the name of member {0:x}")]
+    #[error("the command publishes the name and URLs of another member, {0:x}")]
     Impostor(u64),
 }
 

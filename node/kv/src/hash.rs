@@ -1,7 +1,8 @@
-//! The hash of everything stored up to a revision (etcd's HashKV), for comparing members.
+//! The hash of all versions up to a revision (etcd's HashKV), used to compare members.
 //!
-//! Equal revision and compacted revision give equal hashes, however far each member's background
-//! compaction has come: a version below the compaction counts only if that keeps it.
+//! Members with the same revision and compacted revision have the same hash, regardless of the
+//! progress of their background compaction. A version below the compacted revision is included only
+//! if compaction retains it.
 
 use super::error::Error;
 use super::index::{Entry, Version, Want};

@@ -1,7 +1,7 @@
-//! What has become of a key: every version that is still there, with when and by whom.
+//! Key history: every retained version of a key, with its timestamp and author.
 //!
-//! Values are read one at a time and not kept, so that a long history of large values costs little
-//! memory. Must not know: how times are given.
+//! Values are read one at a time and then dropped, so a long history of large values needs little
+//! memory. This module must not know how times are formatted.
 
 use super::error::Error;
 use super::index::{Version, kept};
@@ -63,7 +63,7 @@ impl Reader {
             let (made, value_bytes) = match stored.record() {
                 Record::Put { made, value, .. } => (made, value.len() as u64),
                 Record::Delete { made, .. } | Record::DeleteRange { made, .. } => (made, 0),
-                other => panic!("at {} stands {other:?}", version.location),
+                other => panic!("unexpected record at {}: {other:?}", version.location),
             };
             let Made { unix_ms, author } = Made::from_bits(made);
             let author = self.shared.authors.read().get(author).cloned();

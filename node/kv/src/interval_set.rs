@@ -1,5 +1,6 @@
-//! A set of keys made of intervals, merged as they come, so that a request with very many of them
-//! is still checked in O(n log n).
+//! A set of key ranges that are merged on insertion.
+//!
+//! It allows a request with very many ranges to be checked in O(n log n).
 
 use super::types::Interval;
 use bytes::Bytes;

@@ -1,5 +1,7 @@
-//! Where the records of each revision lie, oldest first: the key index finds versions by key, and
-//! watches need them by time. 24 bytes for each write since the last compaction.
+//! The locations of each revision's records, oldest first.
+//!
+//! The key index finds versions by key, but watches need them in revision order. The journal uses
+//! 24 bytes for each write since the last compaction.
 
 use quorate_storage::revision_log::Location;
 use std::collections::VecDeque;

@@ -1,9 +1,11 @@
-//! Leases as all members know them, and the keys that end with each.
+//! The replicated state of leases, and the keys attached to each lease.
 //!
-//! A lease is *active* while its keep-alives stay out of the log: only the leader knows its time,
-//! and a successor gives it a whole TTL. One that nobody keeps alive is *idle*: the log says what
-//! remains, and its next keep-alive goes through the log. `docs/design/leases.md` has the reasons.
-//! Must not know: what time it is.
+//! A lease is *active* while its keep-alives bypass the Raft log. Only the leader knows its
+//! remaining time, and a new leader restarts it with the full TTL. A lease that receives no
+//! keep-alives becomes *idle*: the log records its remaining time, and its next keep-alive goes
+//! through the log. `docs/design/leases.md` explains the design.
+//!
+//! This module must not know the current time.
 
 use super::interval_set::IntervalSet;
 use super::types::{Interval, LeaseId};

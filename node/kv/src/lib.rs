@@ -1,12 +1,45 @@
-//! The replicated state machine: keys by revision, transactions, compaction, membership data.
+//! The replicated state machine: a multi-version key-value store with etcd's semantics.
 //!
-//! Deterministic: the same commands in the same order give the same state, answers and digest on
-//! every member. Must not know: clocks, sockets, random sources, who leads. Time and IDs arrive
-//! inside the command.
+//! It also holds leases, users, roles, alarms and member metadata.
 //!
-//! Reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`, `range`,
-//! `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`, `auth`,
-//! `access`.
+//! # Revisions
+//!
+//! Each command that changes keys creates one new revision. A put adds a version of the key, and a
+//! delete adds a tombstone. Neither overwrites anything:
+//!
+//! ```text
+//! revision   2      3      4      5
+//! key a      "x"           "y"
+//! key b             "z"           tombstone
+//! ```
+//!
+//! A read at revision 3 sees `a = "x"` and `b = "z"`. A read at revision 5 sees only `a = "y"`.
+//! Compacting at revision 4 discards `a = "x"`, which is not visible at revision 4 or later, and
+//! rejects reads below revision 4 from then on.
+//!
+//! # Structure
+//!
+//! ```text
+//! committed entries --> Store --+--> key index (memory): key -> versions -> locations
+//!                               +--> journal (memory):   revision -> locations
+//!                               +--> revision log (disk): location -> record
+//! ```
+//!
+//! [`Store`] is the only writer. It applies commands in log order and publishes a revision once all
+//! of its writes are in place. A [`Reader`] runs on any thread and ignores unpublished versions, so
+//! it always sees a consistent state. Ranges use the key index, and watches use the journal. Both
+//! are rebuilt from the revision log at startup. The [`Compactor`] removes obsolete versions in the
+//! background.
+//!
+//! # Determinism
+//!
+//! The same commands in the same order produce the same state, responses and digest on every
+//! member. This crate must not know about clocks, sockets, random sources or which member is the
+//! leader. Timestamps and IDs are part of the command.
+//!
+//! Suggested reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`,
+//! `range`, `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`,
+//! `auth`, `access`.
 
 mod access;
 mod alarms;

@@ -1,7 +1,7 @@
-//! What the cluster knows about its members beside Raft's sets: names, addresses, who is gone.
+//! Member metadata that Raft does not track: names, URLs and removed member IDs.
 //!
-//! Raft decides who votes; learner flags here are mirrored from it. An ID that was ever removed is
-//! kept for good, because it must never return (C12).
+//! Raft decides which members vote, and the learner flags here mirror its membership. Removed IDs
+//! are kept forever, because they must never be reused (C12).
 
 use super::command::MemberOp;
 use super::error::Error;

@@ -1,12 +1,14 @@
-//! When each revision was made, and by whom.
+//! The timestamp and author of each revision.
 //!
-//! Every record of the history carries both in eight bytes: the time, and an author by number. The
-//! time is that of the leader that proposed the command, and never before that of the revision
-//! before, so it grows with the revisions and is the same on every member. An author is written
-//! down once, with the first thing that it does.
-//! Must not know: clocks.
-//! Caveat: a leader whose clock was far ahead leaves its time to all revisions until others have
-//! caught up with it.
+//! Every key change in the revision log stores both in eight bytes, with the author as a number. An
+//! author's details are stored once, with its first change.
+//!
+//! The timestamp comes from the leader that proposed the command, and is never earlier than that of
+//! the previous revision. Timestamps therefore never decrease, and are the same on every member.
+//! This module must not know about clocks.
+//!
+//! Caveat: if a leader's clock was far ahead, all later revisions get its last timestamp until the
+//! clocks of later leaders catch up.
 
 use bytes::Bytes;
 use quorate_base::caller::Caller;

@@ -1,4 +1,5 @@
-//! What a request costs against the backend quota, in etcd's units, and what alarms forbid.
+//! The cost of a request against the backend quota, in etcd's units, and the writes that alarms
+//! block.
 
 use super::alarms::{Alarm, AlarmKind};
 use super::command::Op;

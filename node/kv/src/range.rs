@@ -1,5 +1,7 @@
-//! Executing a range: etcd's pipeline of fetch, filter, sort and cut, on versions; values are
-//! read last and only for what is returned.
+//! Executes a range request.
+//!
+//! It follows etcd's pipeline: fetch, filter, sort and limit. The pipeline works on index versions.
+//! Values are read last, and only for the keys that are returned.
 
 use super::counts::Counts;
 use super::error::Error;

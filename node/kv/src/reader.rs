@@ -1,7 +1,8 @@
-//! Reading, from any thread, without stopping the writer.
+//! Serves reads from any thread, concurrently with the writer.
 //!
-//! A read is at one revision from beginning to end. It looks into the index in bounded chunks
-//! under the lock and reads values outside of it; pins keep what it needs in index and log.
+//! A read uses one revision from start to finish. It scans the index in bounded chunks under the
+//! lock, and reads values after releasing the lock. Pins prevent compaction from removing the
+//! versions and records that it needs.
 
 use super::alarms::Alarm;
 use super::auth::Auth;
@@ -169,7 +170,7 @@ impl Reader {
     pub fn txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
         assert!(
             txn.is_read_only(),
-            "a transaction that may write came to a reader"
+            "a reader received a transaction that may write"
         );
         let log_pin = self.shared.log.pin();
         let (current, _pin) = {

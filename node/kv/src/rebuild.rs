@@ -1,8 +1,8 @@
-//! Rebuilding the index from what the revision log reports at start.
+//! Rebuilds the index from the revision log at startup.
 //!
-//! Keys arrive in the order of history, which is no order at all for the tree: every insertion
-//! would miss the cache some twenty times. So records are collected, sorted by key and inserted
-//! along the tree, a batch at a time.
+//! Records arrive in revision order, so their keys are in random order. Inserting them one by one
+//! would cause about twenty cache misses each. Instead, records are collected in batches, sorted by
+//! key, and inserted in tree order.
 
 use super::alarms::{self, Alarm};
 use super::auth::{Auth, Row};

@@ -1,9 +1,11 @@
-//! How many keys a transaction looks at, how much it answers with, and how much of both it may.
+//! Limits the number of keys that a transaction scans and the number of bytes that it returns.
 //!
-//! A transaction runs alone: while it looks at keys, nothing else is applied. One pass over the
-//! store is allowed whatever its size, as in etcd. A thousand of them fit into a request of a few
-//! kilobytes, and are refused. Asked before proposing, on the member that serves; never at apply,
-//! where a refusal would have to be the same everywhere.
+//! No other command is applied while a transaction runs. As in etcd, one pass over the store is
+//! always allowed, whatever its size. But a request of a few kilobytes can contain a thousand
+//! passes, and is rejected.
+//!
+//! The member that serves the request checks the limits before proposing it. They are never checked
+//! during apply, where every member would have to reach the same decision.
 
 use super::error::Error;
 use super::state::{CHUNK_ENTRIES, Shared};

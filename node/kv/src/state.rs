@@ -1,10 +1,10 @@
-//! What the writer and the readers share: the index under a lock, who reads at which revision,
-//! the members.
+//! The state shared by the writer and readers: the locked index, the revisions being read, and the
+//! members.
 //!
-//! The lock is held for one small command or for a bounded chunk of a large one, on both sides,
-//! and never during IO. A reader sees only versions at or below `revision`; while the writer is in
-//! the middle of a command (`writing`), the tree holds newer ones, and counts of the tree are not
-//! those of `revision`.
+//! Both sides hold the lock for one small command or one bounded chunk of a large one, and never
+//! during I/O. A reader sees only versions at or below `revision`. While the writer is in the
+//! middle of a command (`writing`), the tree contains newer versions, so its counts do not match
+//! `revision`.
 
 use super::alarms::Alarm;
 use super::auth::{Auth, Sessions};

@@ -1,8 +1,8 @@
-//! The single writer: applies commands in log order.
+//! The single writer, which applies commands in log order.
 //!
-//! One turn of the member at a time uses it. Nothing here waits for a disk, except where a command
-//! itself needs a stored value (compares by value, `ignore_value`, answers with previous values).
-//! Must not know: who leads, what time it is.
+//! Only one iteration of the member's event loop uses it at a time. It waits for the disk only when
+//! a command needs a stored value: a compare by value, `ignore_value`, or a response with previous
+//! values. This module must not know the current time or which member is the leader.
 
 mod leases;
 

@@ -1,4 +1,4 @@
-//! Tests of small parts that scripts reach only by luck.
+//! Unit tests for small components that the golden scripts do not reliably cover.
 
 use super::interval_set::IntervalSet;
 use super::membership::{ClusterInfo, Member, Members};

@@ -1,9 +1,10 @@
-//! Transactions: choose the path, check it, run it.
+//! Executes a transaction in three steps: choose the branches, check them, and run them.
 //!
-//! All compares, nested ones included, look at the state before; so the path through the tree of
-//! branches is known before anything runs. Every operation on it is checked next, following what
-//! the operations before it will have written; what passes cannot fail any more, so a
-//! transaction has all of its effects or none, on every member alike (G15).
+//! All compares, including nested ones, see the state before the transaction. The path through the
+//! nested branches is therefore known before any operation runs. Each operation on that path is
+//! then checked, taking the writes of earlier operations into account. An operation that passes the
+//! check cannot fail, so a transaction has all of its effects or none, identically on every member
+//! (G15).
 
 use super::change::Change;
 use super::error::{Error, Fatal};

@@ -1,8 +1,8 @@
-//! Plain values of the key-value service: requests, results, intervals.
+//! The value types of the key-value service: requests, results and key ranges.
 //!
-//! They follow etcd's messages field by field, but say with a variant what etcd says with a magic
-//! value. Made by `server` from the wire, carried by `command` through the log, executed by
-//! `store`. Must not know: protobuf, sockets, the Raft log.
+//! They mirror etcd's messages field by field, but use enum variants where etcd uses magic values.
+//! `server` decodes them from the wire, `command` carries them through the log, and `store`
+//! executes them. This module must not know about protobuf, sockets or the Raft log.
 
 use bytes::Bytes;
 use std::fmt;

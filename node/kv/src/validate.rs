@@ -1,7 +1,7 @@
-//! What can be refused by looking at a request alone, before it is proposed.
+//! Stateless request validation, which runs before a request is proposed.
 //!
-//! Pure functions for `server`; the order of the checks is etcd's, since clients see the first
-//! failure only. What depends on the state is checked at apply, in `txn`.
+//! These are pure functions for `server`. The checks run in the same order as etcd's, because
+//! clients see only the first failure. Checks that depend on the state run during apply, in `txn`.
 
 use super::command::TXN_DEPTH_MAX;
 use super::error::Error;

@@ -1,4 +1,4 @@
-//! Walking through the keys of an interval at a revision, in bounded chunks.
+//! Iterates over the keys in a range at a revision, in bounded chunks.
 
 use super::index::{Entry, Version, Want};
 use super::state::{CHUNK_ENTRIES, Shared, State};

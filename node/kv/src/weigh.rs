@@ -1,7 +1,8 @@
-//! What answering a request will take, known from the index before any value is read.
+//! Estimates the cost of a request from the index, before any value is read.
 //!
-//! An estimate: the state may change before the request is answered, and what a filter or a sort
-//! leaves out is counted where it is not known. Must not know: limits, who asks.
+//! The result is only an estimate. The state may change before the request is served, and keys that
+//! a filter or sort might exclude are counted if the outcome is not known yet. This module must not
+//! know about limits or the caller.
 
 use super::index::Version;
 use super::range::{SELECTION_SLACK, passes};

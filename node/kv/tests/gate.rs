@@ -1,4 +1,4 @@
-//! Whatever passes the gate can be applied, at each size limit and with the limit flags increased.
+//! Tests that every admitted command can be applied, at each size limit and with raised limits.
 
 use crate::large_delete::open;
 use bytes::Bytes;

@@ -1,5 +1,7 @@
-//! A deletion of very many keys is one record and a few nodes of the index: nobody waits for it,
-//! and it holds like that of a single key.
+//! Tests deleting a very large key range.
+//!
+//! The deletion writes one record and changes a few index nodes, so it does not block other
+//! requests. It has the same guarantees as deleting a single key.
 
 use bytes::Bytes;
 use quorate_base::env::real::RealDisk;

@@ -1,5 +1,7 @@
-//! What the state machine promises, written as plainly as possible and sharing no code with it:
-//! every key with the list of all its versions, and linear scans.
+//! A reference model of the state machine that shares no code with it.
+//!
+//! The model is as simple as possible: it keeps a list of all versions of each key and uses linear
+//! scans.
 
 use quorate_kv::{
     Applied, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Error,

@@ -1,5 +1,5 @@
-//! The state machine against the plain model, under random commands, reads of any revision,
-//! compactions and restarts in between.
+//! Compares the state machine with the reference model under random commands, reads at any
+//! revision, compactions and restarts.
 
 use crate::model::Model;
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! Readers on other threads: each read is one revision, whatever is written, compacted and pruned
-//! meanwhile.
+//! Tests that a read on another thread sees exactly one revision, despite concurrent writes,
+//! compaction and pruning.
 
 use bytes::Bytes;
 use quorate_base::env::real::RealDisk;
@@ -281,7 +281,7 @@ fn equal_commands_give_equal_digests_and_other_commands_others() {
     assert_eq!(
         (silent.deleted, silent.prev_kvs.len()),
         (1, 0),
-        "nobody waits here"
+        "no client waits on this member"
     );
     assert_eq!(one.store.digest(), two.store.digest());
     let hashes = [&one, &two].map(|w| {

@@ -1,7 +1,7 @@
 //! Golden scripts of the key-value semantics: `scripts/*.txt`.
 //!
-//! A script is written in the words of a client; each command goes the way a request goes: static
-//! validation, the command's bytes, apply on the store or a read on a reader.
+//! A script is a list of client commands. Each one follows the path of a real request: stateless
+//! validation, encoding, and then either apply on the store or a read on a reader.
 //!
 //! ```text
 //! put KEY VALUE [lease=N] [prev] [ignore-value] [ignore-lease]
@@ -17,7 +17,7 @@
 //! hash [REV]         status                             members and member-… (see `members`)
 //! ```
 //!
-//! A token `''` is an empty text; `\0` in a key is a zero byte.
+//! A token `''` is an empty string, and `\0` in a key is a zero byte.
 
 use bytes::Bytes;
 use goldenscript::Argument;

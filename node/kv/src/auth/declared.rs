@@ -1,9 +1,11 @@
-//! From the users and roles that there are to those that somebody has declared.
+//! Computes the commands that turn the current users and roles into the declared ones.
 //!
-//! Rights go before others come, and auth is switched on when all who need it exist.
+//! Permissions are revoked before new ones are granted. Auth is enabled last, once all users and
+//! roles exist.
 
 use super::Auth;
 use super::types::{AuthOp, Permission, ROOT};
+use crate::types::Interval;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -164,13 +166,24 @@ impl fmt::Display for AuthOp {
             Self::AddRole { role } => write!(f, "add role {role}"),
             Self::DeleteRole { role } => write!(f, "delete role {role}"),
             Self::Permit { role, permission } => {
-                let start = permission.interval.start().escape_ascii();
-                write!(f, "set the permission of role {role} for \"{start}\"")
+                let keys = describe_keys(&permission.interval);
+                write!(f, "set the permission of role {role} for {keys}")
             }
             Self::Forbid { role, interval } => {
-                let start = interval.start().escape_ascii();
-                write!(f, "revoke the permission of role {role} for \"{start}\"")
+                let keys = describe_keys(interval);
+                write!(f, "revoke the permission of role {role} for {keys}")
             }
+        }
+    }
+}
+
+/// Names a key range by its first key, unless it contains all keys.
+fn describe_keys(interval: &Interval) -> String {
+    match interval {
+        // No key is empty, so a single zero byte is the smallest key.
+        Interval::From(start) if matches!(start[..], [] | [0]) => "all keys".to_owned(),
+        Interval::Key(start) | Interval::From(start) | Interval::Between { start, .. } => {
+            format!("\"{}\"", start.escape_ascii())
         }
     }
 }
@@ -178,7 +191,6 @@ impl fmt::Display for AuthOp {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Interval;
     use proptest::collection::{btree_map, btree_set, vec};
     use proptest::option;
     use proptest::prelude::*;
@@ -244,6 +256,31 @@ mod tests {
             for key in ["k", "k/", "l", "l/", "m"] {
                 assert_eq!(rights(has, key), rights(&wanted, key), "{name}, {key}");
             }
+        }
+    }
+
+    #[test]
+    fn a_permission_on_all_keys_is_described_as_all_keys() {
+        for (interval, keys) in [
+            (Interval::prefix("".into()), "all keys"),
+            (Interval::From("".into()), "all keys"),
+            (Interval::Key("\0".into()), r#""\x00""#),
+            (Interval::prefix("\0".into()), r#""\x00""#),
+            (Interval::prefix("app/".into()), r#""app/""#),
+        ] {
+            let permit = AuthOp::Permit {
+                role: "r".to_owned(),
+                permission: Permission {
+                    interval: interval.clone(),
+                    reads: true,
+                    writes: false,
+                },
+            };
+            let expected = format!("set the permission of role r for {keys}");
+            assert_eq!(permit.to_string(), expected);
+            let role = "r".to_owned();
+            let expected = format!("revoke the permission of role r for {keys}");
+            assert_eq!(AuthOp::Forbid { role, interval }.to_string(), expected);
         }
     }
 

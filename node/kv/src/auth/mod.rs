@@ -1,6 +1,7 @@
-//! Who exists and what they may do. Readers hold one immutable [`Auth`]; a change makes the next.
+//! Users, roles and their permissions.
 //!
-//! Must not know: passwords, tokens, which call needs which right.
+//! Readers hold an immutable [`Auth`], and each change creates a new one. This module must not know
+//! about plaintext passwords, tokens, or which permission a call requires.
 
 mod declared;
 mod limits;

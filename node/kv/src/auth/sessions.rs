@@ -1,7 +1,8 @@
-//! The tokens that this member knows. As in etcd they live in memory only, and each member notes
-//! for itself when one was used: a client whose token is refused logs in again.
+//! The auth tokens that this member knows.
 //!
-//! Applying fills this table and never reads it, so members may differ here.
+//! As in etcd, tokens are kept only in memory, and each member tracks their last use separately. A
+//! client whose token is rejected logs in again. Applying a command writes to this table but never
+//! reads it, so the table may differ between members.
 
 use super::types::{Credentials, Login, TokenDigest};
 use std::collections::BTreeMap;

@@ -1,11 +1,24 @@
-//! The key index: every key in order, with all its versions that are not compacted away.
+//! The key index: all keys in order, each with the versions that have not been compacted.
 //!
-//! Values live in the revision log; a version here says where. The newest version of a key stands
-//! inline, older ones in a list that most keys do not have. The tree (`tree`) counts living keys
-//! per subtree, so that seeking, counting and deleting an interval at the newest revision cost
-//! O(log n). A deleted interval has one record in the log, whatever was in it.
+//! The index is in memory and holds no values. Each version has the location of its record in the
+//! revision log:
 //!
-//! Assumes versions of a key arrive in growing order. Must not know: locks, requests, disks.
+//! ```text
+//! key   older versions    latest version
+//! a     [rev 2, rev 4]    rev 7             --> record in the revision log
+//! b     [rev 3]           rev 5 (deleted)
+//! c     -                 rev 6
+//! ```
+//!
+//! A read at revision R uses the latest version at or below R. The latest version is stored inline,
+//! and older ones are in a separate list that most keys do not need.
+//!
+//! The tree (`tree`) counts the live keys in each subtree. At the latest revision, seeking,
+//! counting and deleting a key range therefore cost O(log n). Deleting a range writes one record to
+//! the log, however many keys it contains.
+//!
+//! The versions of a key must be inserted in increasing order. This module must not know about
+//! locks, requests or disks.
 
 mod tree;
 

@@ -1,4 +1,4 @@
-//! The index against an ordered map of version lists, under random changes.
+//! Compares the index with an ordered map of version lists, under random changes.
 
 use super::{Index, Piece, Survey, Version, Want};
 use crate::types::Interval;

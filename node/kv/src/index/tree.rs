@@ -1,13 +1,14 @@
-//! A B+tree of keys that counts, per subtree, the living ones, their bytes, and those with
-//! something to compact. No parent pointers and no unsafe code: changes go down by recursion and
-//! bring the difference of the counts back up.
+//! A B+tree of keys with counts for each subtree: live keys, their bytes, and keys to compact.
 //!
-//! A deletion of an interval is noted at the highest nodes that lie inside of it, so that it costs
-//! O(log n) however many keys die. It is passed down when something below is about to change, and
-//! readers see the keys as if that had been done.
+//! The tree has no parent pointers and no unsafe code. A change descends recursively and returns
+//! the difference in the counts to each ancestor.
 //!
-//! Caveat: a node that became small is merged with a neighbour when both fit into one, but never
-//! refilled from a large one; so nodes may be a quarter full in the worst case.
+//! Range deletions are lazy. A deletion is recorded at the highest nodes that are entirely inside
+//! the range, so it costs O(log n) however many keys it deletes. It is pushed down when a
+//! descendant is about to change. Readers see the keys as if it had already been pushed down.
+//!
+//! Caveat: a small node is merged with a neighbor if both fit into one node, but it never borrows
+//! from a large neighbor. In the worst case, nodes are a quarter full.
 
 mod survey;
 
@@ -504,7 +505,7 @@ fn merge_small(children: &mut Vec<Subtree>, at: usize) {
             left.append(&mut children);
         }
         (Node::Leaf(_), Node::Inner(_)) | (Node::Inner(_), Node::Leaf(_)) => {
-            unreachable!("all leaves lie equally deep")
+            unreachable!("all leaves are at the same depth")
         }
     }
 }

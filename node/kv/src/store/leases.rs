@@ -1,4 +1,4 @@
-//! What the commands about leases do to the store.
+//! Applies lease commands to the store.
 
 use super::Store;
 use crate::command::{Command, RequestId, Response};

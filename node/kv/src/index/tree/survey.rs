@@ -1,7 +1,7 @@
-//! What lived in an interval at a revision, without looking at keys where counts will do.
+//! Summarizes the live keys in a range at a revision, using subtree counts where possible.
 //!
-//! A subtree that has not changed since that revision is known by its counts. So a survey costs
-//! O(log n), and as much again for each key that has changed since.
+//! The counts of a subtree are valid for the revision if the subtree has not changed since. A
+//! survey therefore costs O(log n), plus O(log n) for each key that has changed since the revision.
 
 use super::{Entry, Node, Subtree, Tree, Version, child_of, find};
 use std::ops::ControlFlow;
