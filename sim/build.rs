@@ -1,4 +1,5 @@
-//! Lists the marks in the sources, so that a run can name those that it has never reached.
+//! Lists the coverage probes (marks) in the sources, so that the simulator can report unreached
+//! ones.
 
 use std::path::Path;
 use std::{env, fs, io};

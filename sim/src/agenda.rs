@@ -1,4 +1,5 @@
-//! What is due when. Few things are, and most of them soon, so a sorted list beats a tree.
+//! A queue of scheduled events. It is short and most events are due soon, so a sorted list is
+//! faster than a tree.
 
 /// A moment, and the place among all that is due then.
 pub type Due = (u64, u64);

@@ -29,51 +29,51 @@ const BATCH: [&str; 7] = [
     "jobs",
 ];
 
-/// Simulates whole clusters: real Raft, real write-ahead log, simulated disks, network and time.
+/// Runs the real Raft core and write-ahead log on simulated disks, network and time.
 #[derive(Parser)]
 #[command(after_help = "Examples:\n  cargo xtask sim -- --seeds 50000\n  \
     cargo xtask sim -- --seed 91753 --trace\n  \
     cargo xtask sim -- --seed 91753 --without loss,stale --voters 3 --ticks 40 --trace\n  \
     cargo xtask sim -- --nodes --seeds 3000")]
 struct Args {
-    /// Run this one seed.
+    /// Run a single seed.
     #[arg(long, conflicts_with_all = BATCH)]
     seed: Option<u64>,
-    /// Run this many seeds.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(..=100_000_000))]
     seeds: u32,
-    /// The first of them.
+    /// First seed to run.
     #[arg(long, default_value_t = 1)]
     start: u64,
     /// Print every event of the seed.
     #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     trace: bool,
-    /// Run the seeds first that have failed once.
+    /// Run the regression seeds in sim/seeds/ first.
     #[arg(long)]
     regression: bool,
-    /// Instead of clusters of the core, whole nodes with their clients.
+    /// Simulate full nodes and their clients instead of only the Raft core.
     #[arg(long)]
     nodes: bool,
-    /// Run every Nth seed from the first on. Of whole nodes, multiples of 25 have the operator.
+    /// Run every Nth seed, starting at --start. With --nodes, multiples of 25 run the operator.
     #[arg(long, value_name = "N", default_value = "1")]
     every: NonZeroUsize,
-    /// Add to this file how many histories have reached each marked branch.
+    /// Add the number of runs that reached each coverage probe (mark) to the counts in this file.
     #[arg(long, value_name = "FILE")]
     marks: Option<PathBuf>,
-    /// Fail unless every mark in that file has been reached so often.
+    /// Fail unless every mark in the --marks file was reached by at least N runs.
     #[arg(long, value_name = "N", requires = "marks")]
     marks_min: Option<u64>,
     /// Threads; all cores by default. The result does not depend on it.
     #[arg(long, value_parser = value_parser!(u16).range(1..=1024))]
     jobs: Option<u16>,
-    /// Without these kinds of fault or demand, separated by commas.
+    /// Comma-separated kinds of fault or workload to disable.
     #[arg(long, value_delimiter = ',', requires = "seed", conflicts_with_all = BATCH)]
     without: Vec<String>,
-    /// First voters, instead of what the seed draws.
+    /// Initial number of voters. Overrides the value that the seed selects.
     #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     #[arg(value_parser = value_parser!(u64).range(1..=7))]
     voters: Option<u64>,
-    /// Ticks of the fault phase, instead of what the seed draws.
+    /// Length of the fault phase in ticks. Overrides the value that the seed selects.
     #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     #[arg(value_parser = value_parser!(u64).range(1..=1_000_000))]
     ticks: Option<u64>,
@@ -159,7 +159,7 @@ fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
         .unwrap_or_else(|_| options.clone());
     let mut tail = Trace::tail(TAIL_LINES);
     let again = verdict(&smallest, &mut tail);
-    println!("  the last events of the smallest history that fails alike:");
+    println!("  last events of the smallest run that violates the same property:");
     for line in tail.lines() {
         println!("    {line}");
     }
@@ -169,7 +169,7 @@ fn report<M: Mixture>(options: &M, given: &Simpler, violation: &Violation) {
     let (seed, flag) = (options.seed(), M::FLAG);
     println!("  replay   cargo xtask sim --{flag} --seed {seed}{given} --trace");
     println!("  smallest cargo xtask sim --{flag} --seed {seed}{simpler} --trace");
-    println!("  once fixed, add the seed to those that have failed once, in sim/seeds/");
+    println!("  after the fix, add the seed to the regression seeds in sim/seeds/");
 }
 
 fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
@@ -187,7 +187,7 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
         // A file that is of no use must not cost a whole run.
         add_to_file(&mut Marks::default(), path)?;
     }
-    println!("sim: the first fresh seed is {}", args.start);
+    println!("sim: the first new seed is {}", args.start);
     let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
     if let Some((options, violation)) = batch.failed.first() {
         report(options, &Simpler::default(), violation);
@@ -214,7 +214,7 @@ fn add_marks(mut marks: Marks, args: &Args) -> Result<bool, String> {
     let count_min = args.marks_min.unwrap_or(1);
     let rare = marks.below(count_min);
     let (all, few) = (marks.count(), rare.count());
-    print!("marks: {few} of {all} were reached by fewer than {count_min} histories so far\n{rare}");
+    print!("marks: {few} of {all} were reached by fewer than {count_min} runs so far\n{rare}");
     Ok(few == 0 || args.marks_min.is_none())
 }
 

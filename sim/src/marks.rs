@@ -1,4 +1,4 @@
-//! How many histories have reached each marked branch. Runs add up in a file.
+//! Counts the runs that reached each coverage probe (mark). Counts accumulate in a file.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,9 @@ impl Marks {
         for line in text.lines() {
             let row = line.trim_start().split_once(' ');
             let row = row.and_then(|(count, name)| Some((count.parse::<u64>().ok()?, name)));
-            let (count, name) = row.ok_or_else(|| format!("{line:?} is not a count and a mark"))?;
+            let (count, name) = row.ok_or_else(|| {
+                format!("invalid line {line:?}: expected a count and a mark name")
+            })?;
             if let Some(sum) = self.0.get_mut(name) {
                 *sum = sum.saturating_add(count);
             }

@@ -1,6 +1,6 @@
-//! What a seed decides before anything runs: sizes, and which kinds of fault there are.
+//! The parameters that a seed selects before a run: sizes and enabled fault kinds.
 //!
-//! A failing seed is made simpler by taking kinds of fault away again.
+//! A failing run is simplified by disabling fault kinds.
 
 use crate::trace::Trace;
 use crate::verdict::Total;
@@ -37,7 +37,7 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
         let Some(kind) = Self::kinds().iter().find(|kind| kind.name == name) else {
             let names: Vec<&str> = Self::kinds().iter().map(|kind| kind.name).collect();
             return Err(format!(
-                "{name:?} is no kind of fault; there are: {}",
+                "unknown fault kind {name:?}; use one of: {}",
                 names.join(", ")
             ));
         };

@@ -1,7 +1,7 @@
-//! Makes a failing history simpler: without a kind of fault, with fewer voters, shorter.
+//! Simplifies a failing run by disabling fault kinds, removing voters and shortening it.
 //!
-//! Each step runs the seed again and is kept when the same property is violated; anything else that
-//! might fail then is another matter. The result is a command line, not a script.
+//! Each step reruns the seed, and is kept only if the same property is violated. Other failures are
+//! ignored. The result is a command line, not a script.
 
 use crate::mixture::Mixture;
 use crate::trace::Trace;

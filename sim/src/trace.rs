@@ -1,6 +1,6 @@
-//! What happened, told to people: every event as one line, printed at once or kept for the end.
+//! The human-readable trace: one line per event, printed immediately or kept for the final report.
 //!
-//! Lines are made only when somebody listens, and nothing depends on whether somebody does.
+//! Lines are formatted only when tracing is enabled, and tracing never affects the run.
 
 use quorate_raft::{AppendOutcome, Entry, Envelope, Message, Notice, Payload, Persist};
 use std::collections::VecDeque;
@@ -54,15 +54,15 @@ fn stamped(now_us: u64, line: &str) -> String {
 /// A message in a few words.
 pub(crate) fn message(envelope: &Envelope) -> String {
     let what = match &envelope.message {
-        Message::PreVote { last } => format!("would you vote for me? my log ends at {last}"),
-        Message::PreVoteResponse { granted: true } => "I would".to_owned(),
-        Message::PreVoteResponse { granted: false } => "I would not".to_owned(),
+        Message::PreVote { last } => format!("pre-vote request, last entry {last}"),
+        Message::PreVoteResponse { granted: true } => "pre-vote granted".to_owned(),
+        Message::PreVoteResponse { granted: false } => "pre-vote rejected".to_owned(),
         Message::Vote { last, transfer } => {
             let asked = if *transfer { " (transfer)" } else { "" };
-            format!("vote for me{asked}, my log ends at {last}")
+            format!("vote request{asked}, last entry {last}")
         }
-        Message::VoteResponse { granted: true } => "my vote".to_owned(),
-        Message::VoteResponse { granted: false } => "no vote".to_owned(),
+        Message::VoteResponse { granted: true } => "vote granted".to_owned(),
+        Message::VoteResponse { granted: false } => "vote rejected".to_owned(),
         Message::Append {
             prev,
             entries,
@@ -70,23 +70,23 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         } => format!("append {} after {prev}, commit {commit}", span(entries)),
         Message::AppendResponse {
             outcome: AppendOutcome::Matched { last },
-        } => format!("I hold up to {last}"),
+        } => format!("append accepted up to {last}"),
         Message::AppendResponse {
             outcome: AppendOutcome::Conflict { refused, hint },
-        } => format!("I do not hold {refused}, perhaps {hint}"),
+        } => format!("append rejected at {refused}, hint {hint}"),
         Message::AppendResponse {
             outcome: AppendOutcome::Repairing { hint, .. },
-        } => format!("I am under repair, perhaps I hold {hint}"),
+        } => format!("repairing, hint {hint}"),
         Message::Committed { last } => format!("committed up to {last}"),
         Message::Heartbeat { commit, round } => format!("heartbeat {round}, commit {commit}"),
-        Message::HeartbeatResponse { round } => format!("heartbeat {round} heard"),
-        Message::ReadIndex { read } => format!("what is the floor of read {}?", read.0),
+        Message::HeartbeatResponse { round } => format!("heartbeat {round} acknowledged"),
+        Message::ReadIndex { read } => format!("read index request {}", read.0),
         Message::ReadIndexResponse {
             read,
             floor: Some(floor),
-        } => format!("the floor of read {} is {floor}", read.0),
+        } => format!("read index response {}: {floor}", read.0),
         Message::ReadIndexResponse { read, floor: None } => {
-            format!("no floor for read {}", read.0)
+            format!("read index request {} rejected", read.0)
         }
         Message::TimeoutNow => "campaign now".to_owned(),
     };
@@ -99,12 +99,12 @@ pub(crate) fn message(envelope: &Envelope) -> String {
 /// A write in a few words.
 pub(crate) fn write(persist: &Persist) -> String {
     let vote = persist.hard_state.map(|state| {
-        let vote = state.vote.map_or("nobody".to_owned(), |id| id.to_string());
-        format!(" term {}, vote for {vote};", state.term)
+        let vote = state.vote.map_or("none".to_owned(), |id| id.to_string());
+        format!(" term {}, vote {vote};", state.term)
     });
     let entries = span(&persist.entries);
     let vote = vote.unwrap_or_default();
-    format!("write {} begins:{vote} {entries}", persist.id.0)
+    format!("write {} starts:{vote} {entries}", persist.id.0)
 }
 
 /// A notice of the core in a few words.
@@ -117,14 +117,16 @@ pub(crate) fn notice(notice: &Notice) -> String {
             leader: Some(leader),
             term,
         } => format!("follows {leader} in term {term}"),
-        Notice::LeaderChanged { leader: None, term } => format!("knows no leader in term {term}"),
-        Notice::VoteRefused { candidate, why } => format!("has no vote for {candidate}: {why:?}"),
+        Notice::LeaderChanged { leader: None, term } => format!("has no leader in term {term}"),
+        Notice::VoteRefused { candidate, why } => {
+            format!("rejects the vote request from {candidate}: {why:?}")
+        }
         Notice::MembershipChanged { index, rolled_back } => {
             let how = if *rolled_back { " again" } else { "" };
-            format!("goes by the membership of entry {index}{how}")
+            format!("uses the membership of entry {index}{how}")
         }
-        Notice::LogCut { from } => format!("cuts its log at {from}"),
-        Notice::TransferAborted { to } => format!("gives up handing over to {to}"),
+        Notice::LogCut { from } => format!("truncates its log at {from}"),
+        Notice::TransferAborted { to } => format!("aborts the leadership transfer to {to}"),
         Notice::MessageIgnored { from, what } => format!("ignores {from}: {what}"),
         Notice::SnapshotInstalled { last } => format!("has installed the snapshot at {last}"),
     }
@@ -160,7 +162,7 @@ mod tests {
         let lines: Vec<&str> = trace.lines().collect();
         assert_eq!(lines, ["    4.000 ms  event 4", "    5.000 ms  event 5"]);
         let mut off = Trace::Off;
-        off.note(1, || unreachable!("nobody listens"));
+        off.note(1, || unreachable!("tracing is off"));
         assert_eq!(off.lines().count(), 0);
     }
 }

@@ -1,8 +1,8 @@
-//! Runs seeds and says how they ended, many at a time.
+//! Runs seeds in parallel and reports their results.
 //!
-//! A panic of the code under test is a violation like any other: it is caught, with where it
-//! happened. Seeds share nothing, so they run on several threads, and in whatever order they end,
-//! the totals are the same.
+//! A panic in the code under test is caught and reported as a violation, with its source location.
+//! Seeds share no state, so they run on several threads. The totals do not depend on the order in
+//! which they finish.
 
 use crate::marks::Marks;
 use crate::mixture::Mixture;
@@ -137,6 +137,6 @@ fn checked<M: Mixture>(mixture: &M) -> Result<M::Summary, Violation> {
     }
     Err(Violation {
         property: "one-history",
-        what: "the seed gives two different histories: something is not deterministic".to_owned(),
+        what: "two runs of the same seed differ: the simulation is not deterministic".to_owned(),
     })
 }

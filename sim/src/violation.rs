@@ -1,4 +1,4 @@
-//! What a history can be accused of: a property that does not hold, and what was seen.
+//! A violation: the property that failed in a run, and what was observed.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! The simulator as it is called: the same arguments print the same bytes, a mistake says what to
-//! do, and a failure keeps only what it needs.
+//! Tests the simulator's command line: output is reproducible, usage errors explain what to do, and
+//! failures are shrunk.
 
 use quorate_sim::core::options::Options;
 use quorate_sim::mixture::Mixture;

@@ -1,5 +1,6 @@
-//! The same seed gives the same history, printed or not and on however many threads: without it no
-//! seed could be replayed.
+//! Tests that a seed produces the same run with or without tracing, and on any number of threads.
+//!
+//! Replaying a seed depends on this.
 
 use quorate_sim::core::options::{Options, Storage};
 use quorate_sim::core::world::{Summary, run};

@@ -1,4 +1,4 @@
-//! The history of the state machine on a disk that fails at any operation: what was durable stays.
+//! Tests that the revision log keeps its durable data when the disk fails at any operation.
 
 use quorate_base::env::sim::{Fault, SimDisk};
 use quorate_kv::{

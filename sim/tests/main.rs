@@ -1,5 +1,5 @@
-//! Tests of the simulator's parts, and of storage on its disk.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Tests of the simulator's components, and of storage on the simulated disk.
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 mod command;
 mod determinism;

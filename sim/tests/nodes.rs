@@ -1,4 +1,4 @@
-//! Whole nodes: a few of the histories that run by the thousand elsewhere.
+//! Runs a few full-node seeds. `cargo xtask sim` runs them by the thousand.
 
 use quorate_sim::mixture::Mixture;
 use quorate_sim::nodes::Options;

@@ -1,8 +1,9 @@
-//! Real cores on real logs on simulated disks: one disk rots where an acknowledgement rested on it,
-//! the leader is gone, and a member that never had the entries campaigns.
+//! Tests WAL repair with real Raft cores and real logs on simulated disks.
 //!
-//! Whatever rots, nothing acknowledged is lost: the damaged member helps nobody into office until
-//! it has got back what it held, and the end of the repair survives a power loss.
+//! One member's disk corrupts entries that it had acknowledged, the leader is down, and a member
+//! that never had those entries campaigns. No acknowledged entry may be lost, whatever is
+//! corrupted. The damaged member must not vote until it has recovered its entries, and a completed
+//! repair must survive a power loss.
 
 use quorate_base::env::sim::{SimDisk, Tape};
 use quorate_base::env::{Disk, OpenMode, Rng};
@@ -269,7 +270,7 @@ fn history(seed: u64) -> bool {
     let mut cluster = Cluster::new(seed);
     cluster.with(one, |node, out| node.campaign(out));
     cluster.settle();
-    cluster.propose(one, "everybody");
+    cluster.propose(one, "all three");
     // From here on an acknowledgement rests on the leader and member 3 alone.
     cluster.crash(two);
     let writes = 1 + rng.next_u64() % 60;
@@ -298,14 +299,14 @@ fn history(seed: u64) -> bool {
     } else {
         assert!(
             damaged,
-            "seed {seed}: two whole members of three elect nobody"
+            "seed {seed}: two intact members of three elect no leader"
         );
     }
     cluster.start(one);
     cluster.tick(60);
     let leader = cluster
         .leader()
-        .unwrap_or_else(|| panic!("seed {seed}: nobody leads"));
+        .unwrap_or_else(|| panic!("seed {seed}: there is no leader"));
     let proof = cluster.propose(leader, "proof");
     cluster.tick(10);
     if damaged {
@@ -316,7 +317,7 @@ fn history(seed: u64) -> bool {
     cluster.tick(60);
     let leader = cluster
         .leader()
-        .unwrap_or_else(|| panic!("seed {seed}: nobody succeeds"));
+        .unwrap_or_else(|| panic!("seed {seed}: no new leader was elected"));
     assert_ne!(leader, one);
     cluster.propose(leader, "last");
     for id in [two, three] {

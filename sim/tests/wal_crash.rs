@@ -1,4 +1,5 @@
-//! Power is lost at every single operation, also during recovery: nothing durable is ever missing.
+//! Injects a power loss at every WAL operation, including during recovery. No durable data may be
+//! lost.
 
 use crate::wal_model::{Model, command, open, rng, work};
 use quorate_base::env::sim::SimDisk;

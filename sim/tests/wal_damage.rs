@@ -1,5 +1,6 @@
-//! Bits flip, sectors vanish, writes go astray, syncs fail: the verdict is legal, and no entry that
-//! was never written ever comes back.
+//! Injects bit flips, lost sectors, misdirected writes and failed syncs into the WAL.
+//!
+//! The verdict must be valid, and recovery must never return an entry that was not written.
 
 use crate::wal_model::{DIR, Model, Moment, command, open, rng, work};
 use quorate_base::env::sim::{Fault, SECTOR_BYTES, SimDisk};

@@ -1,4 +1,4 @@
-//! A log as a list of entries, next to the real one: what a recovery may answer, and what not.
+//! A model of the WAL as a list of entries. It defines which results of recovery are valid.
 
 use quorate_base::env::Rng;
 use quorate_base::env::sim::{SimDisk, Tape};

@@ -1,7 +1,7 @@
-//! One simulated member: the real Raft core, its store, and the driver between them.
+//! A simulated member: the real Raft core, its store, and a driver that connects them.
 //!
-//! The driver is the least that the contract of `Output` asks for, not the one that ships. It
-//! decides nothing about faults; the world calls it and carries its messages.
+//! The driver is the minimum that the `Output` contract requires, not the production driver. It
+//! makes no decisions about faults. The world calls it and delivers its messages.
 
 use crate::core::machine::Machine;
 use crate::core::options::{ELECTION_TICKS, Options};

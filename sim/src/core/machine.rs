@@ -1,7 +1,7 @@
-//! The state machine of the simulated members: which requests were applied, and a running digest.
+//! The state machine of a simulated member: the applied requests and a running digest.
 //!
-//! Small on purpose: what it proves is that every member applies the same entries in the same
-//! order, each once. Shares no code with the product.
+//! It is deliberately small. It only has to show that every member applies the same entries in the
+//! same order, exactly once. It shares no code with the real state machine.
 
 use quorate_raft::{Entry, LogIndex, Payload};
 use std::collections::BTreeMap;

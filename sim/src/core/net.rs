@@ -1,4 +1,4 @@
-//! The simulated network: delay, loss, duplicates, very old messages, partitions of every shape.
+//! The simulated network: delays, loss, duplicates, very old messages and arbitrary partitions.
 
 use crate::core::options::{ELECTION_TICKS, Options, TICK_US};
 use quorate_base::env::sim::Tape;
@@ -51,19 +51,19 @@ impl Net {
     ) -> &'static str {
         self.cut.clear();
         if members.len() < 2 {
-            return "nothing to cut";
+            return "too few members to partition";
         }
         let others = members.iter().copied().filter(|other| *other != aim);
         match tape.below(8) {
             0..3 => {
                 self.cut_between(members, |member| member == aim);
-                "one member is cut off"
+                "one member is isolated"
             }
             3 => {
                 let others: Vec<MemberId> = others.collect();
                 let companion = tape.pick(&others).copied();
                 self.cut_between(members, |member| member == aim || Some(member) == companion);
-                "two members are cut off"
+                "two members are isolated"
             }
             4 => {
                 let side: BTreeSet<MemberId> = members
@@ -72,15 +72,15 @@ impl Net {
                     .filter(|_| tape.chance(500))
                     .collect();
                 self.cut_between(members, |member| side.contains(&member));
-                "two sides"
+                "split into two partitions"
             }
             5 => {
                 self.cut.extend(others.map(|other| (other, aim)));
-                "one member hears nothing"
+                "one member cannot receive"
             }
             6 => {
                 self.cut.extend(others.map(|other| (aim, other)));
-                "one member is not heard"
+                "one member cannot send"
             }
             _ => {
                 for from in members {
@@ -90,7 +90,7 @@ impl Net {
                         }
                     }
                 }
-                "links at random, one-way"
+                "random links fail in one direction"
             }
         }
     }

@@ -1,8 +1,8 @@
-//! What a seed decides before anything runs: the size of the cluster, which faults exist, and which
-//! sizes are small.
+//! The parameters that a seed selects before a run: cluster size, enabled faults and reduced
+//! limits.
 //!
-//! Every kind of fault is off in many seeds, and its rate is low, middling or high in the others: a
-//! constant mixture hides bugs (swarm testing).
+//! Each fault kind is disabled in many seeds, and has a low, medium or high rate in the others.
+//! This is swarm testing: a constant mix of faults would hide bugs.
 
 use crate::core::world::{self, Summary};
 use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};

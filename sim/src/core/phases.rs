@@ -1,5 +1,7 @@
-//! The end of a history: everything heals, clients are served again and fall silent, and the
-//! cluster must settle and stay so.
+//! The final phases of a run.
+//!
+//! All faults are healed, clients are served again and then stop, and the cluster must converge and
+//! remain stable.
 
 use crate::core::options::{ELECTION_TICKS, TICK_US};
 use crate::core::world::World;
@@ -19,7 +21,7 @@ const STEADY_TICKS: u64 = 4 * ELECTION_TICKS as u64;
 impl World<'_> {
     /// Ends all faults and starts whoever is down.
     pub(crate) fn heal(&mut self) -> Result<(), Violation> {
-        self.log(|| "everything heals".to_owned());
+        self.log(|| "all faults are healed".to_owned());
         self.faults = false;
         self.healed_at = self.now;
         self.acknowledged_at_healing = self.checks.acknowledged.len();
@@ -66,10 +68,10 @@ impl World<'_> {
         }
         self.checks.settled(&self.hosts)?;
         ensure(self.served(), "serves", || {
-            "no write was acknowledged after everything had healed".to_owned()
+            "no write was acknowledged after all faults were healed".to_owned()
         })?;
         ensure(settled.is_some(), "elects", || {
-            "the term does not stop growing".to_owned()
+            "the term keeps increasing".to_owned()
         })
     }
 

@@ -1,7 +1,7 @@
-//! Snapshots: when a member takes one, how it travels, and how it replaces a log.
+//! Simulates creating, transferring and installing snapshots.
 //!
-//! The order is the one that the core asks for: data durable first, then the log's new base, then
-//! the core.
+//! Installation follows the order that the core requires: make the data durable, record the log's
+//! new base, and then notify the core.
 
 use crate::core::machine::Machine;
 use crate::core::world::{Event, World};
@@ -174,7 +174,10 @@ impl World<'_> {
             running.machine = machine;
             running.commit = running.commit.max(running.node.commit());
         })?;
-        assert!(installed, "the driver offered a snapshot that is news");
+        assert!(
+            installed,
+            "the core rejected a newer snapshot that the driver offered"
+        );
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Clients, administrators and misfortune: what they do in one tick.
+//! The client requests, administrative changes and faults of one tick.
 
 use crate::core::host::{Host, Registered};
 use crate::core::options::COMMAND_BYTES_MIN;
@@ -135,7 +135,7 @@ impl World<'_> {
             }
         }
         let context: Arc<[u8]> = Arc::from(&b"context"[..]);
-        self.log(|| format!("{leader} is asked for {changes:?}"));
+        self.log(|| format!("{leader} receives the membership change {changes:?}"));
         self.with_now(leader, |running| {
             let expected = running.node.status().membership_index;
             let _ = running
@@ -191,7 +191,7 @@ impl World<'_> {
         }
         if self.tape.chance(self.options.heal) {
             self.net.heal();
-            self.log(|| "network: whole again".to_owned());
+            self.log(|| "network: healed".to_owned());
         }
     }
 

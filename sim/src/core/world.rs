@@ -1,8 +1,10 @@
-//! One history: virtual time, one queue of events, every member, and the phases of a seed.
+//! One simulation run: virtual time, the event queue, all members, and the phases of the run.
 //!
-//! Everything happens in one thread, ordered by (time, sequence number). Time jumps to the next
-//! event. All choices come from the tape. Fault phase first; then everything heals, clients go on
-//! until they are served again, and fall silent; then what must be true at the end is asked.
+//! Everything runs on one thread, ordered by time and sequence number. Time jumps to the next
+//! event, and all random choices come from the tape.
+//!
+//! The fault phase comes first. Then all faults are healed, and clients continue until they are
+//! served again. Finally the clients stop, and the liveness properties are checked.
 
 use crate::agenda::Agenda;
 use crate::core::checkers::{Checks, Hosts};
@@ -512,7 +514,7 @@ impl<'t> World<'t> {
                 what: format!("{member}: {what}"),
             }),
             Ok(Recovery::Stopped) => {
-                self.log(|| format!("{member}: crashes while it recovers"));
+                self.log(|| format!("{member}: crashes during recovery"));
                 self.lose_power(member);
                 Ok(())
             }
@@ -526,7 +528,7 @@ impl<'t> World<'t> {
                 self.log(|| format!("{member}: starts"));
                 self.start(member).map_err(|what| Violation {
                     property: "no-panic",
-                    what: format!("{member} refuses what it recovered: {what}"),
+                    what: format!("{member} rejects its recovered state: {what}"),
                 })
             }
         }

@@ -1,8 +1,8 @@
-//! A cluster without an operator: it starts from etcd's flags, and somebody adds, promotes,
-//! replaces and removes members by hand.
+//! Simulates a cluster without the operator.
 //!
-//! Each step begins with what a member says now and can be repeated, so an answer that was lost
-//! costs a step and nothing else.
+//! The cluster starts from etcd's flags, and an administrator adds, promotes, replaces and removes
+//! members manually. Each step starts from the state that a member currently reports, and can be
+//! repeated. A lost response therefore only costs one step.
 
 use super::machine::{Machine, PEER_PORT, Program};
 use super::world::{World, sleep_ms};
@@ -102,7 +102,7 @@ fn step(world: &World, wants_more: bool, tape: &mut Tape) -> Option<()> {
     } else {
         return None;
     };
-    through.note(&format!("is asked for {change:x?}"));
+    through.note(&format!("receives the membership change {change:x?}"));
     through.ask(move |client| async move {
         let call = client.call(Terms::default());
         // Whether it was made, the next step shows.

@@ -1,7 +1,6 @@
-//! Clients: each does one thing after the other, at whatever member, and writes down what it is
-//! told.
+//! Simulated clients. Each sends one request at a time to any member and records the response.
 //!
-//! Must not know: what goes wrong.
+//! This module must not know which faults are injected.
 
 use super::history::{Answer, Call, Entry, Keys, Request};
 use super::machine::Machine;
@@ -109,7 +108,7 @@ fn ask_to_stop(world: &World, machine: &Machine, tape: &mut Tape) -> Option<()> 
         let is_safe = down == 0 || 2 * (down + 1) < options.voters;
         world.observer.ensure(is_safe, "keeps-quorum", || {
             format!(
-                "{} says that it may stop while {down} voters are down",
+                "{} reports that it is safe to stop while {down} voters are down",
                 machine.name
             )
         });
@@ -152,12 +151,12 @@ fn draw(tape: &mut Tape, options: &Options, seen: &Keys, value: String) -> Reque
 /// Asks one member, and records what it says.
 pub fn call(world: &World, machine: &Machine, request: Request) -> Answer {
     if machine.status().is_none() {
-        return Answer::Refused("nobody listens".to_owned());
+        return Answer::Refused("connection refused".to_owned());
     }
     let (began_ns, sent) = (world.threads.now_ns(), request.clone());
     let answer = match machine.ask(|client| async move { answer(&client, sent).await }) {
         Some(answer) => answer.unwrap_or_else(|error| failure(&error)),
-        None => Answer::Unknown("no answer".to_owned()),
+        None => Answer::Unknown("no response".to_owned()),
     };
     world.calls.lock().push(Call {
         began_ns,

@@ -1,4 +1,5 @@
-//! What a simulated thread runs on: a stack of its own, used again when the thread has ended.
+//! The coroutines that simulated threads run on. Each has a stack that is reused after its thread
+//! exits.
 
 use generator::{Generator, Gn};
 use std::cell::{Cell, RefCell};
@@ -99,7 +100,7 @@ pub fn rest() {
 
 #[expect(
     deprecated,
-    reason = "whoever waits is deep within code that knows no scheduler"
+    reason = "the waiting thread is deep inside code that has no access to the scheduler"
 )]
 fn yield_as(turn: Turn) {
     generator::yield_with(turn);

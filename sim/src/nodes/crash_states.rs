@@ -1,5 +1,7 @@
-//! Records a disk before each of a run of syncs, then recovers every state that a power loss could
-//! have left at those moments, on machines beside the cluster.
+//! Tests recovery from crashes at consecutive syncs.
+//!
+//! It records a disk before each sync in a series. It then recovers, on machines outside the
+//! cluster, the states that a power loss could have left at those moments.
 
 use super::machine::Machine;
 use super::world::{POLL_MS, World, sleep_ms};
@@ -78,7 +80,7 @@ fn recover(world: &World, machine: &Arc<Machine>, promised: u64, tape: &mut Tape
         let (name, last) = (&machine.name, status.last);
         let is_kept = last >= promised || has_left;
         world.observer.ensure(is_kept, "nothing-lost", || {
-            format!("{name} had synced entry {promised}, and recovers {last} entries")
+            format!("{name} had synced entry {promised}, but recovers only {last} entries")
         });
     }
     machine.kill();

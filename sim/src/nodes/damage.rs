@@ -1,5 +1,7 @@
-//! Faults that cost a member what was durable. Each stays within what is promised: the other voters
-//! have the data, and the loss can be noticed.
+//! Faults that destroy a member's durable data.
+//!
+//! Each fault stays within Quorate's guarantees: the other voters have the data, and the loss is
+//! detectable.
 
 use super::machine::Machine;
 use super::world::{World, sleep_ms};
@@ -86,7 +88,7 @@ pub fn damage_file(world: &World, machine: &Machine, tape: &mut Tape) {
     // The history is fetched again whatever it loses.
     if !file.starts_with("history/") && is_only_durable_copy(&machine.disk, file) {
         return machine.note(&format!(
-            "is spared damage to {file}, whose twin is not synced"
+            "skips damage to {file}, because its other copy is not synced"
         ));
     }
     machine.note(&format!("is damaged at byte {at} of {file}: {damage:?}"));
@@ -138,7 +140,7 @@ pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
         }
         2 if is_known_to_all(world, &before) => {
             machine.kill();
-            machine.note("is wiped, and keeps its flags");
+            machine.note("has its disk wiped and keeps its flags");
             machine.disk.restore(&SimDisk::new(0).image());
         }
         _ => {
@@ -151,7 +153,7 @@ pub fn lose_data(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
                 return;
             }
             machine.kill();
-            machine.note("gets an old copy of its disk");
+            machine.note("has its disk restored from an old copy");
             machine.harm.lock().old_copy = Some(copy);
         }
     }

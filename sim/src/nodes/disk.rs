@@ -1,5 +1,7 @@
-//! The disk of a machine, as its process knows it: what it does takes time, and when the machine
-//! stops in the midst of something, the process never hears of it.
+//! A machine's disk as its process sees it.
+//!
+//! Operations take simulated time. If the machine stops during an operation, the process never
+//! receives the result.
 
 use super::machine::Machine;
 use super::threads::Process;

@@ -1,6 +1,6 @@
-//! What happens to machines and the network, each on a thread of its own.
+//! Injects machine and network faults, each on a dedicated thread.
 //!
-//! Must not know: what clients do.
+//! This module must not know what clients do.
 
 use super::machine::Machine;
 use super::options::Options;
@@ -66,7 +66,12 @@ fn supervise(world: &World, machine: &Arc<Machine>, tape: &mut Tape) {
 
 pub fn check_damage(world: &World, machine: &Machine) {
     if let Some(damage) = machine.damage() {
-        let what = || format!("{} finds {damage} damaged, and nothing is", machine.name);
+        let what = || {
+            format!(
+                "{} reports damage ({damage}), but none was injected",
+                machine.name
+            )
+        };
         let observer = &world.observer;
         observer.ensure(machine.may_be_damaged(), "no-false-damage", what);
     }
@@ -143,7 +148,7 @@ fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) 
         }
         Fault::StallDisk => {
             let ms = one_of(tape, &[150, 1500, 6000]);
-            machine.note(&format!("takes {ms} ms for a sync"));
+            machine.note(&format!("takes {ms} ms per sync"));
             machine.set_sync_us(1000 * ms);
             restore_later(world, machine, tape);
         }
@@ -159,7 +164,7 @@ fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) 
 
 fn restore_later(world: &World, machine: &Machine, tape: &mut Tape) {
     world.pause(tape, 5000);
-    machine.note("has its usual disk again");
+    machine.note("has a healthy disk again");
     machine.restore_device(&world.options);
 }
 
@@ -205,10 +210,12 @@ fn on_network(world: &World, tape: &mut Tape) {
         }
         world.observer.note(|| format!("network: cut [{cuts} ]"));
         if shape == 6 {
-            world.observer.note(|| "network: wrong bits".to_owned());
+            world.observer.note(|| "network: bits flipped".to_owned());
             network.corrupt();
         } else if shape == 7 {
-            world.observer.note(|| "network: all reset".to_owned());
+            world
+                .observer
+                .note(|| "network: all connections reset".to_owned());
             network.reset();
         }
     }

@@ -1,7 +1,7 @@
-//! Whether a watcher was told exactly what has happened: G1 to G14 of `docs/scenarios.md`.
+//! Checks that each watcher received exactly the changes made: G1 to G14 in `docs/scenarios.md`.
 //!
-//! What has happened is the difference between one copied revision and the next, which were read by
-//! ranges. Must not know: the node.
+//! The expected events are the differences between consecutive revisions, which were copied with
+//! range requests. This module must not know about the node's implementation.
 
 use super::history::{Entry, Keys};
 use crate::violation::{Violation, ensure};
@@ -86,7 +86,7 @@ pub fn judge(
         let (from, until) = (watched.next_after(at), watched.next_after(at + 1));
         let story = || {
             format!(
-                "a watcher of {:?} that was to go on at {from} hears {heard:?}",
+                "a watcher of {:?} whose next revision is {from} receives {heard:?}",
                 watched.key
             )
         };
@@ -116,7 +116,7 @@ pub fn judge(
         }
         let is_true = expected == found && revisions.contains_key(&(until - 1));
         ensure(is_true, property, || {
-            format!("{}, and not {expected:?}", story())
+            format!("{}, expected {expected:?}", story())
         })?;
     }
     Ok(())

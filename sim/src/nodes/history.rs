@@ -1,9 +1,11 @@
-//! What clients did and were told, and whether one store could have told them all that.
+//! Records client requests and responses, and checks that they are linearizable.
 //!
-//! Every answer names a revision, so the order is given: the judge compares it with what the store
-//! held then, and asks whether anybody has seen the past after somebody had seen what came later.
-//! Must not know: the node. What it says is copied field by field, so that a mistake there is not
-//! made again here.
+//! Every response includes a revision, so the order of operations is known. The checker compares
+//! each response with the store's contents at that revision. It also checks that no request saw an
+//! older revision than a request that completed before it started.
+//!
+//! This module must not know about the node's implementation. Responses are copied field by field
+//! into separate types, so that the checker does not inherit a bug from the node.
 
 use crate::violation::{Violation, ensure};
 use std::collections::BTreeMap;
@@ -137,7 +139,7 @@ fn places(
             let writer = writer.filter(|at| !matches!(calls[*at].answer, Answer::Refused(_)));
             let value = &entry.value;
             ensure(writer.is_some(), "proposal-fate", || {
-                format!("revision {revision} writes {key} = {value}, which nobody did")
+                format!("revision {revision} writes {key} = {value}, but no accepted request did")
             })?;
             found.extend(writer);
             follows(before.get(key), entry, revision)?;
@@ -153,17 +155,19 @@ fn places(
         let is_whole = found == vec![writer; request.written().len()];
         let is_alone = is_whole && deleted(before, after).next().is_none();
         ensure(is_alone, "revision-step", || {
-            format!("revision {revision} is more or less than {request:?}")
+            format!("revision {revision} does not contain exactly the writes of {request:?}")
         })?;
         if let Request::Swap { key, modified, .. } = request {
             let found = before.get(key).map_or(0, |entry| entry.modified);
             ensure(found == *modified, "proposal-fate", || {
-                format!("{request:?} took place at {revision}, on a key of revision {found}")
+                format!(
+                    "{request:?} was applied at {revision}, but the key's mod revision was {found}"
+                )
             })?;
         }
         let twice = places.insert(writer, revision);
         ensure(twice.is_none(), "proposal-fate", || {
-            format!("{request:?} took place at {twice:?} and at {revision}")
+            format!("{request:?} was applied twice, at {twice:?} and at {revision}")
         })?;
     }
     Ok(places)
@@ -178,7 +182,10 @@ fn follows(before: Option<&Entry>, entry: &Entry, revision: i64) -> Result<(), V
     );
     let found = (entry.created, entry.modified, entry.version);
     ensure(found == expected, "revision-step", || {
-        format!("created, modified, version are {found:?} at {revision}, not {expected:?}")
+        format!(
+            "create revision, mod revision and version are {found:?} at {revision}, expected \
+             {expected:?}"
+        )
     })
 }
 
@@ -212,7 +219,7 @@ fn deletions_were_asked_for(
     }
     let phantom = unexplained.iter().find(|(_, count)| **count > 0);
     ensure(phantom.is_none(), "proposal-fate", || {
-        format!("a key was deleted more often than anybody asked for: {phantom:?}")
+        format!("a key was deleted more often than clients requested: {phantom:?}")
     })
 }
 
@@ -266,7 +273,7 @@ fn is_true(call: &Call, revisions: &BTreeMap<i64, Keys>) -> Result<(), Violation
         _ => "nothing-lost",
     };
     ensure(says, property, || {
-        format!("{call:?} is not what the store held then")
+        format!("{call:?} does not match the store at that revision")
     })
 }
 

@@ -1,5 +1,8 @@
-//! Clients that hold leases: each attaches a key, keeps the lease alive at any member, in time or
-//! too late, and gives it up. No member may end it before the time that the holder was promised.
+//! Simulated lease holders.
+//!
+//! Each one attaches a key to a lease, sends keep-alives to any member on time or too late, and
+//! eventually abandons the lease. No member may expire the lease before the time that was
+//! guaranteed to the holder.
 
 use super::clients::{failure, put};
 use super::history::{Answer, Call, Request};
@@ -34,7 +37,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
     loop {
         world.summary.lock().lease_promises += 1;
         let promised_ms = asked_ms + ttl_ms;
-        machine.note(&format!("promises lease {id} until {promised_ms} ms"));
+        machine.note(&format!("guarantees lease {id} until {promised_ms} ms"));
         loop {
             // In time, or about when it becomes idle, or about when it expires.
             let last_ms = promised_ms.saturating_sub(world.now_ms() + 1);
@@ -54,7 +57,7 @@ fn hold(world: &World, tape: &mut Tape) -> Option<()> {
             });
             if let Some(Ok((_, ttl))) = renewed {
                 let is_early = ttl.is_none() && world.now_ms() < promised_ms;
-                let what = || format!("{} says that lease {id} has ended", machine.name);
+                let what = || format!("{} reports that lease {id} has expired", machine.name);
                 world.observer.ensure(!is_early, "lease-never-early", what);
                 ttl?;
                 break;
@@ -84,7 +87,7 @@ fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
             Some(revision.0),
         ),
         Some(Err(error)) => (failure(&error), None),
-        None => (Answer::Unknown("no answer".to_owned()), None),
+        None => (Answer::Unknown("no response".to_owned()), None),
     };
     let calls = [
         (
@@ -97,7 +100,7 @@ fn attach(world: &World, lease: LeaseId, tape: &mut Tape) -> Option<i64> {
         ),
         (
             Request::Delete { key: Some(key) },
-            Answer::Unknown("it expires".to_owned()),
+            Answer::Unknown("the lease expires".to_owned()),
         ),
     ];
     let ended_ns = world.threads.now_ns();
@@ -123,7 +126,7 @@ fn check_alive(world: &World, id: LeaseId, attached: i64, promised_ms: u64) {
             "lease-never-early",
             || {
                 format!(
-                    "lease {id} has ended on {} before {promised_ms} ms",
+                    "lease {id} expired on {} before {promised_ms} ms",
                     machine.name
                 )
             },
@@ -143,7 +146,7 @@ pub fn have_ended(world: &World) -> Result<(), Violation> {
             .map(|it| (it.leases(), it.range(&leased).map(|it| it.count)));
         ensure(left == Some((Vec::new(), Ok(0))), "lease-expires", || {
             format!(
-                "{} still has these leases, and so many keys: {left:?}",
+                "{} still has leases or leased keys (leases, key count): {left:?}",
                 machine.name
             )
         })?;

@@ -1,8 +1,8 @@
-//! A machine: a disk, an address, and the process of a node on it, which can be started, stopped,
-//! killed, and lose its power.
+//! A simulated machine: a disk, an address and a node process.
 //!
-//! The node is the one that ships, from its data directory up to its service; only what reads and
-//! writes requests of clients is not there.
+//! The process can be started, stopped and killed, and the machine can lose power. The node runs
+//! production code from the data directory up to the service layer. Only the layer that decodes
+//! client requests and encodes responses is left out.
 
 use super::crash_states::Recording;
 use super::disk::Device;
@@ -151,7 +151,7 @@ impl Machine {
             disk,
             program: Mutex::new(self.program.lock().clone()),
             binary: Mutex::new(self.binary.lock().newest_so_far()),
-            ..Arc::into_inner(blank).expect("nobody else knows it")
+            ..Arc::into_inner(blank).expect("there is no other reference to it")
         })
     }
 
@@ -255,7 +255,7 @@ impl Machine {
             return self.note("has stopped");
         };
         let (reason, is_refusal) = (error.to_string(), error.is_refusal());
-        self.note(&format!("has ended: {reason}"));
+        self.note(&format!("has exited: {reason}"));
         // Nobody becomes a member without room for its files.
         let is_new = self.disk.durable("history/MANIFEST").is_none();
         let is_excused = had_disk_error
@@ -264,7 +264,7 @@ impl Machine {
             || (self.binary.lock().may_be_too_old() && reason.contains("feature level"))
             || (is_new && reason.contains("space"));
         self.observer.ensure(is_excused, "goes-on", || {
-            format!("{} has ended by itself: {reason}", self.name)
+            format!("{} exited unexpectedly: {reason}", self.name)
         });
         self.state.lock().exit = Some(Exit { reason, is_refusal });
     }
@@ -273,7 +273,7 @@ impl Machine {
     pub fn terminate(&self) {
         let process = self.state.lock().process;
         if let Some(node) = self.node() {
-            self.note("is told to stop");
+            self.note("receives a stop signal");
             node.sigterm.notify_one();
             for _ in 0..GRACE_MS / POLL_MS {
                 sleep_ms(POLL_MS);
@@ -404,7 +404,7 @@ impl Machine {
     /// What the node says is damaged, or being repaired.
     pub fn damage(&self) -> Option<String> {
         if self.phase()? == Phase::Repairing {
-            return Some("its log or its state".to_owned());
+            return Some("the WAL or the revision log".to_owned());
         }
         self.reader()?.damage()
     }

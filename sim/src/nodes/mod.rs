@@ -1,9 +1,17 @@
-//! Whole nodes: what ships, from the data directory to the service, on simulated machines.
+//! Full-node simulation: production code, from storage to the service layer, on simulated machines.
 //!
-//! Every thread of every node runs here, one at a time, in an order drawn from the seed
-//! (`threads`). `clients` make requests, `faults` and `damage` strike, and either an `admin` or the
-//! operator (`kubernetes`) changes the membership. Then everything heals, and what the clients were
-//! told (`history`) is checked against every revision that the store has had (`revisions`).
+//! ```text
+//! clients, watchers, holders --> machines (node + disk) <-- faults, damage, traps
+//!         |                         |        ^
+//!         v                         v        `-- admin or kubernetes
+//!      history <-- compared --> revisions
+//! ```
+//!
+//! Every thread of every node runs here, one at a time, in an order that the seed determines
+//! (`threads`). `clients` send requests while `faults` and `damage` inject failures. Either an
+//! `admin` or the operator (`kubernetes`) changes the membership. Then all faults are healed, and
+//! the responses that clients received (`history`) are checked against a copy of every revision of
+//! the store (`revisions`).
 
 mod admin;
 mod clients;
@@ -143,7 +151,9 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     world.observer.skip_repeats();
     world.eventually(HEALING_MS_MAX, || {
         let is_idle = world.actors.load(Ordering::Relaxed) == 0;
-        ensure(is_idle, "requests-end", || "somebody still waits".into())?;
+        ensure(is_idle, "requests-end", || {
+            "a request is still pending".into()
+        })?;
         match &kubernetes {
             Some(kubernetes) => kubernetes.has_converged()?,
             None => admin::has_settled(world)?,
@@ -174,11 +184,11 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
 fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     let name = &machine.name;
     ensure(!machine.is_lost(), "id-once", || {
-        format!("{name} has lost what it promised, and is still a member")
+        format!("{name} lost durable state, but is still a member")
     })?;
     let damage = machine.damage();
     ensure(damage.is_none(), "repairs", || {
-        format!("{name} stays damaged: {damage:?}")
+        format!("{name} was not repaired: {damage:?}")
     })?;
     let value = format!("last-{}+0", world.calls.lock().len());
     let put = Request::Put {
@@ -189,7 +199,10 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
     for request in [put, Request::read_all(0, false)] {
         let answer = clients::call(world, machine, request);
         ensure(answer.is_success(), "serves", || {
-            format!("{name} answers {answer:?}; last exit: {:?}", machine.exit())
+            format!(
+                "{name} responds with {answer:?}; last exit: {:?}",
+                machine.exit()
+            )
         })?;
         if let Answer::Read { revision, .. } = answer {
             let copied = revisions::copy_from(world, machine);
@@ -217,7 +230,7 @@ fn serves(world: &World, machine: &Machine) -> Result<(), Violation> {
                 .any(|found| found == value.as_bytes())
         });
         ensure(is_synced, "drains", || {
-            format!("{name} does not sync {value} to its history")
+            format!("{name} does not sync {value} to its revision log")
         })
     })
 }

@@ -1,9 +1,10 @@
-//! The network between simulated machines: bytes take time, stay away while a link is cut, and the
-//! connection is lost when that takes long.
+//! The network between simulated machines.
 //!
-//! As with TCP, what is sent arrives once and in order, or the connection ends. A machine that
-//! loses power says goodbye to nobody.
-//! Must not know: what is sent.
+//! Data takes time to arrive and is held back while a link is down. If the link stays down too
+//! long, the connection fails. As with TCP, data arrives once and in order, or the connection
+//! closes. A machine that loses power does not notify its peers.
+//!
+//! This module must not know what is sent.
 
 use super::threads::Threads;
 use quorate_base::env::locks::{Condvar, Mutex, MutexGuard};

@@ -1,5 +1,7 @@
-//! Reads the logs of all nodes: makes the trace of them, compares their state hashes at every
-//! applied index, and keeps the first violation that anybody reports.
+//! Observes the logs of all nodes.
+//!
+//! It builds the trace from them, compares the nodes' state hashes at every applied index, and
+//! keeps the first violation that is reported.
 
 use super::threads::Threads;
 use crate::trace::Trace;
@@ -79,7 +81,7 @@ impl Observer {
 
     /// A cluster that does not settle says the same for minutes, which would bury the cause.
     pub fn skip_repeats(&self) {
-        self.note(|| "from here on, lines that repeat are left out".to_owned());
+        self.note(|| "repeated lines are omitted from here on".to_owned());
         self.state.lock().noted = Some(BTreeSet::new());
     }
 
@@ -108,7 +110,10 @@ impl Observer {
     fn applied(&self, machine: &str, Applied { index, digest }: Applied) {
         let first = *self.state.lock().digests.entry(index).or_insert(digest);
         self.ensure(first == digest, "state-hash", || {
-            format!("after entry {index} the hash of {machine} is {digest:x}, and was {first:x}")
+            format!(
+                "after entry {index}, the state hash of {machine} is {digest:x}, expected \
+                 {first:x}"
+            )
         });
     }
 }

@@ -1,4 +1,4 @@
-//! What a seed of whole nodes decides before anything runs.
+//! The parameters that a seed selects before a full-node run.
 
 use super::Summary;
 use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};

@@ -1,7 +1,7 @@
-//! An administrator who enables auth, grants a right to a new user, and takes it away again.
+//! An administrator that enables auth, grants a permission to a new user, and revokes it.
 //!
 //! Once the revocation is acknowledged, no member may serve that user a write or a linearizable
-//! read. The key does not exist, so these requests add no revision to the history.
+//! read. The key does not exist, so these requests create no revisions.
 
 use super::machine::Machine;
 use super::world::World;

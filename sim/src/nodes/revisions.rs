@@ -1,4 +1,4 @@
-//! Copies every revision that the store has had, and only then lets it be compacted.
+//! Copies every revision of the store before allowing it to be compacted.
 
 use super::clients::answer;
 use super::history::{Answer, Request};

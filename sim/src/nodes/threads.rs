@@ -1,9 +1,10 @@
-//! The threads of all simulated processes, run by one, one at a time, and the time they live in.
+//! The scheduler and virtual clock for the threads of all simulated processes.
 //!
-//! A thread runs until it waits; who runs next is decided by when each is due, and by the seed.
-//! Time passes only while all wait. Nothing here depends on the real clock, or on how the system
-//! schedules its threads, so one seed gives one history.
-//! Must not know: what the threads do.
+//! One thread runs at a time, until it blocks. The next thread is chosen by its due time and by the
+//! seed. Time advances only while all threads are blocked. Nothing depends on the real clock or the
+//! operating system's scheduler, so a seed always produces the same run.
+//!
+//! This module must not know what the threads do.
 
 use super::coroutine::{self, Coroutine, Turn, Work};
 use crate::agenda::{Agenda, Due};
@@ -172,7 +173,7 @@ impl Threads {
         let alarm = state.alarms.first_key_value().map(|(due, _)| *due);
         let thread = state.due.next_due();
         let next = alarm.into_iter().chain(thread).min();
-        let next = next.unwrap_or_else(|| panic!("every thread waits for another"));
+        let next = next.unwrap_or_else(|| panic!("deadlock: every thread is waiting for another"));
         state.pass_to(next.0);
         if let Some(waker) = state.alarms.remove(&next) {
             drop(state);
@@ -294,7 +295,7 @@ impl State {
         }
         assert!(
             self.turns < TURNS_PER_MOMENT_MAX,
-            "a thread runs for ever without time passing"
+            "a thread runs forever without time passing"
         );
     }
 }
@@ -319,7 +320,7 @@ impl Scheduler for Door {
             state.turns += 1;
             assert!(
                 state.turns < TURNS_PER_MOMENT_MAX,
-                "a thread that is being ended waits for ever"
+                "a thread that is being killed waits forever"
             );
             drop(state);
             self.0.end_one(process);
@@ -328,7 +329,7 @@ impl Scheduler for Door {
         let thread = state
             .threads
             .get_mut(&id)
-            .expect("whoever runs is a thread");
+            .expect("the caller is a simulated thread");
         thread.woken = false;
         if let Some(at_most) = at_most {
             let after_ns = u64::try_from(at_most.as_nanos()).unwrap_or(u64::MAX);

@@ -1,5 +1,7 @@
-//! Faults that wait for their moment: a disk fails, or loses power, just after a node has begun
-//! something with a certain file. Faults at random times nearly always hit an append to the log.
+//! Faults that are triggered by file access.
+//!
+//! A disk fails or loses power just after a node starts an operation on a particular file. Faults
+//! at random times would almost always hit an append to the WAL.
 
 use super::machine::Machine;
 use super::world::{POLL_MS, World, sleep_ms};
@@ -66,7 +68,7 @@ pub fn touch(machine: &Machine, path: &str) {
     let Some(Trap { effect, .. }) = sprung else {
         return;
     };
-    machine.note(&format!("touches {path}, which sets off {effect:?}"));
+    machine.note(&format!("accesses {path}, which triggers {effect:?}"));
     match effect {
         // One at a time: what fails twice in a row is damage.
         Effect::Error(_) if machine.disk.has_fault() => {}

@@ -63,7 +63,7 @@ fn upgrade(world: &World, tape: &mut Tape) {
         match (binary, tape.below(4)) {
             (Binary::New, 0) => replace_binary(machine, Binary::RolledBack, tape),
             (Binary::New, 1) => {
-                machine.note("is asked to raise the feature level");
+                machine.note("receives a request to raise the feature level");
                 machine.ask(|client| async move {
                     client
                         .call(Terms::default())
@@ -90,7 +90,7 @@ fn replace_binary(machine: &Machine, binary: Binary, tape: &mut Tape) {
     }
     // The supervisor may have started it again.
     machine.kill();
-    machine.note(&format!("gets the binary {binary:?}"));
+    machine.note(&format!("switches to the {binary:?} binary"));
     *machine.binary.lock() = binary;
 }
 
@@ -108,7 +108,7 @@ fn check_old_members(world: &World) {
             .next()
             .filter(|_| members.feature_level > FeatureLevel::FIRST);
         world.observer.ensure(old.is_none(), "level-supported", || {
-            format!("the feature level has risen although {old:?} was never upgraded")
+            format!("the feature level was raised although {old:?} was never upgraded")
         });
     }
 }

@@ -1,5 +1,8 @@
-//! Clients that watch: a few watchers on one stream, for some seconds at one member, then at the
-//! next from where they were. They read slowly now and then, and ask for progress.
+//! Simulated watch clients.
+//!
+//! Each client runs a few watchers on one stream. It stays on one member for a few seconds, and
+//! then resumes from the same revisions on the next. Clients sometimes read slowly, and they
+//! request progress notifications.
 
 use super::clients::{entry, interval};
 use super::guarantees::{Change, Heard, Watched};
@@ -58,7 +61,7 @@ pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
         "watch-reliable",
         || {
             format!(
-                "{} does not tell of revision {start}: {watchers:?}",
+                "{} does not deliver revision {start} to a watcher: {watchers:?}",
                 machine.name
             )
         },

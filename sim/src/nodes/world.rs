@@ -1,4 +1,5 @@
-//! What all actors of a history share: the machines, the stage it is in, what has been recorded.
+//! The state shared by all actors in a run: the machines, the current stage and the recorded
+//! results.
 
 use super::Summary;
 use super::guarantees::Watched;
@@ -189,7 +190,7 @@ impl World {
                 "config-index",
                 || {
                     format!(
-                        "{:?} and {:?} have index {index}",
+                        "memberships {:?} and {:?} differ, but both have index {index}",
                         status.members, known.members
                     )
                 },

@@ -1,4 +1,5 @@
-//! `committed-immutable`, `committed-on-quorum`, `commit-current-term`, `commit-monotone`.
+//! Checks commits: `committed-immutable`, `committed-on-quorum`, `commit-current-term` and
+//! `commit-monotone`.
 
 use super::{Checks, Hosts, is_quorum};
 use crate::core::machine::fingerprint;
@@ -13,7 +14,7 @@ impl Checks {
         };
         let (before, now) = (running.commit, running.node.commit());
         ensure(before <= now, "commit-monotone", || {
-            format!("{id} went back from commit {before} to {now}")
+            format!("the commit index of {id} decreased from {before} to {now}")
         })?;
         if before == now {
             return Ok(());
@@ -35,7 +36,7 @@ impl Checks {
                 "committed-immutable",
                 || {
                     format!(
-                        "{id} commits entry {}; before, {known:?} was committed there",
+                        "{id} commits entry {}, but {known:?} was already committed at that index",
                         entry.id
                     )
                 },
@@ -71,6 +72,6 @@ fn on_quorum(
     };
     ensure(is_quorum(membership, holds), "committed-on-quorum", || {
         let holders: Vec<_> = hosts.keys().filter(|id| holds(id)).collect();
-        format!("{id} commits entry {entry}, which is on the disks of {holders:?}: {membership:?}")
+        format!("{id} commits entry {entry}, which is durable only on {holders:?}: {membership:?}")
     })
 }

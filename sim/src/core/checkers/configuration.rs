@@ -1,5 +1,5 @@
-//! `config-from-log`, `one-pending-config`, `config-after-own-term`, `config-reachable`,
-//! `snapshot-committed`.
+//! Checks membership changes and snapshots: `config-from-log`, `one-pending-config`,
+//! `config-after-own-term`, `config-reachable` and `snapshot-committed`.
 
 use super::Checks;
 use crate::core::host::Running;
@@ -48,7 +48,12 @@ impl Checks {
         ensure(
             is_reachable || membership.voters == before.voters,
             "config-reachable",
-            || format!("{id} appends {membership:?}, of which no majority has ever answered it"),
+            || {
+                format!(
+                    "{id} appends {membership:?}, but no majority of these voters has responded \
+                     to it"
+                )
+            },
         )?;
         let leaves = before.outgoing.is_empty()
             || (membership.outgoing.is_empty() && membership.voters == before.voters);
@@ -65,7 +70,7 @@ impl Checks {
             // Most often it is the very same object.
             std::ptr::eq(followed, newest) || followed == newest,
             "config-from-log",
-            || format!("{id} follows {followed:?}; its log says {newest:?} at {index}"),
+            || format!("{id} uses membership {followed:?}, but its log has {newest:?} at {index}"),
         )
     }
 
@@ -80,7 +85,7 @@ impl Checks {
         let same = meta.last.index.0 == 0 || committed == Some(meta.last.term);
         ensure(same, "snapshot-committed", || {
             format!(
-                "{id} takes a snapshot at {}; committed there is {committed:?}",
+                "{id} takes a snapshot at {}, but the committed term there is {committed:?}",
                 meta.last
             )
         })?;

@@ -1,5 +1,5 @@
-//! `one-leader-per-term`, `vote-once`, `grant-log-check`, `leader-completeness`,
-//! `no-learner-campaign`, `elected-by-quorum`.
+//! Checks elections: `one-leader-per-term`, `vote-once`, `grant-log-check`, `leader-completeness`,
+//! `no-learner-campaign` and `elected-by-quorum`.
 
 use super::{Checks, is_quorum};
 use crate::core::host::Running;
@@ -21,7 +21,7 @@ impl Checks {
                 let (membership, _) = running.memory.newest_membership();
                 let voter = membership.voters.contains(&id) || membership.outgoing.contains(&id);
                 ensure(voter, "no-learner-campaign", || {
-                    format!("{id} campaigns at term {term} and is no voter of {membership:?}")
+                    format!("{id} campaigns in term {term}, but is not a voter in {membership:?}")
                 })
             }
             RoleKind::Leader => self.leader(id, term, running),

@@ -1,5 +1,5 @@
-//! `log-matching`, `log-shape`, `leader-append-only`, `match-is-durable`, `state-hash`,
-//! `apply-once`.
+//! Checks logs and applied state: `log-matching`, `log-shape`, `leader-append-only`,
+//! `match-is-durable`, `state-hash` and `apply-once`.
 
 use super::{Checks, Hosts};
 use crate::core::host::Running;
@@ -20,7 +20,7 @@ impl Checks {
         let last = running.memory.last();
         let cuts = first.is_some_and(|first| first <= last.index);
         ensure(!(leads && cuts), "leader-append-only", || {
-            format!("leader {id}, whose log ends at {last}, writes {first:?} again")
+            format!("leader {id}, whose log ends at {last}, overwrites index {first:?}")
         })?;
         let mut before = persist.entries.first().map(|entry| {
             let index = entry.id.index.previous();
@@ -46,7 +46,7 @@ impl Checks {
     pub fn log_is_as_written(&self, id: MemberId, running: &Running) -> Result<(), Violation> {
         let (last, written) = (running.node.last(), running.memory.last());
         ensure(last == written, "log-shape", || {
-            format!("the log of {id} ends at {last}, and what it has written at {written}")
+            format!("the log of {id} ends at {last}, but its writes end at {written}")
         })
     }
 
@@ -62,12 +62,15 @@ impl Checks {
             .entry(entry.id)
             .or_insert((fingerprint(entry), before));
         ensure(content == fingerprint(entry), "log-matching", || {
-            format!("{id} holds another entry {} than the others", entry.id)
+            format!(
+                "entry {} on {id} differs from the same entry on other members",
+                entry.id
+            )
         })?;
         let agree = before.is_none() || first.is_none() || before == first;
         ensure(agree, "log-matching", || {
             format!(
-                "entry {} follows term {first:?} and, at {id}, term {before:?}",
+                "entry {} follows term {first:?} on other members, but term {before:?} on {id}",
                 entry.id
             )
         })
@@ -118,7 +121,8 @@ impl Checks {
             };
             ensure(same && peer.next > peer.matched, "match-is-durable", || {
                 format!(
-                    "{id} counts {} of {}, which has {}; next is {}",
+                    "{id} has match index {} for {}, whose durable log ends at {}; the next index \
+                     is {}",
                     peer.matched,
                     peer.id,
                     durable.last(),

@@ -1,5 +1,6 @@
-//! `persist-before-send`: what a message promises is on the sender's disk when it leaves
-//! (the table of what must be durable first, message by message).
+//! Checks `persist-before-send`: the state that a message relies on is durable before it is sent.
+//!
+//! The check lists the required state for each message type.
 
 use super::Checks;
 use crate::core::store::Durable;
@@ -27,7 +28,7 @@ impl Checks {
                 term_missing(on_disk, envelope).or_else(|| {
                     // A later term may have cut what an older acknowledgement speaks of.
                     let held = durable.last().index >= *last || on_disk.term > envelope.term;
-                    (!held).then(|| format!("log up to {last}, has {}", durable.last()))
+                    (!held).then(|| format!("the log up to {last} (on disk: {})", durable.last()))
                 })
             }
             Message::AppendResponse {
@@ -40,7 +41,7 @@ impl Checks {
         };
         ensure(missing.is_none(), "persist-before-send", || {
             format!(
-                "{} sends {:?} of term {} before its disk holds: {}",
+                "{} sends {:?} in term {} before this is durable: {}",
                 envelope.from,
                 envelope.message,
                 envelope.term,
@@ -51,7 +52,8 @@ impl Checks {
 }
 
 fn term_missing(on_disk: HardState, envelope: &Envelope) -> Option<String> {
-    (on_disk.term < envelope.term).then(|| format!("term {}, has {}", envelope.term, on_disk.term))
+    (on_disk.term < envelope.term)
+        .then(|| format!("term {} (on disk: {})", envelope.term, on_disk.term))
 }
 
 fn vote_missing(
@@ -63,7 +65,7 @@ fn vote_missing(
         || (on_disk.term == envelope.term && on_disk.vote == Some(candidate));
     (!held).then(|| {
         format!(
-            "the vote for {candidate} in term {}, has {on_disk:?}",
+            "the vote for {candidate} in term {} (on disk: {on_disk:?})",
             envelope.term
         )
     })

@@ -1,7 +1,10 @@
-//! What must always hold, judged from outside: memory of every member, durable image of every
-//! disk, every message, the history so far. Shares no code with the core.
+//! Invariant checkers for the Raft core.
 //!
-//! One file per property. A violation names the property as `docs/simulation.md` does.
+//! They observe the cluster from outside: each member's memory, each disk's durable contents, every
+//! message, and the run so far. They share no code with the core.
+//!
+//! Each file checks a group of related properties. Violations use the property names in
+//! `docs/simulation.md`.
 
 mod commits;
 mod configuration;

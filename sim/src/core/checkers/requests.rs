@@ -1,4 +1,5 @@
-//! `read-floor`, `nothing-lost`, and what must be true when all faults have ended.
+//! Checks `read-floor`, `nothing-lost`, and the liveness properties that apply after all faults
+//! end.
 
 use super::{Checks, Hosts, is_quorum};
 use crate::core::host::Running;
@@ -17,7 +18,8 @@ impl Checks {
     pub fn read(&self, id: MemberId, floor: LogIndex, due: LogIndex) -> Result<(), Violation> {
         ensure(floor >= due, "read-floor", || {
             format!(
-                "a read at {id} is confirmed at {floor}; {due} was acknowledged before it began"
+                "a read on {id} is confirmed at index {floor}, but {due} was acknowledged before \
+                 it started"
             )
         })
     }
@@ -61,7 +63,8 @@ impl Checks {
         let membership = running.node.membership();
         ensure(is_quorum(membership, fresh), "read-context-fresh", || {
             format!(
-                "{leader} confirms a read of moment {registered} by rounds {answers:?}: {membership:?}"
+                "{leader} confirms a read registered at {registered} with stale heartbeat rounds \
+                 {answers:?}: {membership:?}"
             )
         })
     }
@@ -108,7 +111,7 @@ impl Checks {
             )
         })?;
         ensure(self.floor >= LogIndex(1), "serves", || {
-            "nothing was acknowledged".to_owned()
+            "no write was acknowledged".to_owned()
         })?;
         let membership = running.node.membership();
         for id in membership.voters.iter().chain(&membership.learners) {
@@ -133,7 +136,7 @@ impl Checks {
                 "requests-end",
                 || {
                     format!(
-                        "{id}: {} reads still wait",
+                        "{id}: {} reads are still pending",
                         peer.reads.len() + peer.confirmed.len()
                     )
                 },

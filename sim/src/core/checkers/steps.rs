@@ -1,7 +1,8 @@
-//! What one message or one tick must do to a member: `prevote-inert`, `learns-term`,
-//! `old-term-inert`, `repeats-vote`, `steps-down`, `bounded-resend`, `read-context-fresh`.
+//! Checks the effect of a single message or tick on a member: `prevote-inert`, `learns-term`,
+//! `old-term-inert`, `repeats-vote`, `steps-down`, `bounded-resend` and `read-context-fresh`.
 //!
-//! A mistake in any of them seldom costs data and heals in the end: no other checker would see it.
+//! A bug in one of these rarely loses data, and the cluster eventually recovers from it, so no
+//! other checker would detect it.
 
 use super::Checks;
 use crate::core::host::Running;
@@ -50,20 +51,20 @@ impl Checks {
         let is_unmoved = unmoved.is_none_or(|peers| peers == running.node.status().peers);
         ensure(is_unmoved, "old-term-inert", || {
             format!(
-                "a message of {from} of term {term} changes {to} in term {}",
+                "a message from {from} in old term {term} changes the state of {to} in term {}",
                 before.term
             )
         })?;
         let after = running.node.hard_state();
         ensure(!is_inert || after == before, "prevote-inert", || {
-            format!("a pre-vote of {from} takes {to} from {before:?} to {after:?}")
+            format!("a pre-vote from {from} changes {to} from {before:?} to {after:?}")
         })?;
         ensure(
             is_inert || may_ignore || after.term >= term,
             "learns-term",
             || {
                 format!(
-                    "{to} hears of term {term} from {from}, and stays in {}",
+                    "{to} receives term {term} from {from}, but stays in term {}",
                     after.term
                 )
             },
@@ -77,7 +78,7 @@ impl Checks {
                 .any(|sent| sent.message == refusal)
         };
         ensure(!is_repeated || !refuses(), "repeats-vote", || {
-            format!("{to} has voted for {from} in term {term}, and now refuses")
+            format!("{to} voted for {from} in term {term}, but rejects the repeated request")
         })
     }
 
@@ -95,7 +96,10 @@ impl Checks {
         }
         let hears = super::is_quorum(membership, |voter| !silent.contains(voter));
         ensure(hears, "steps-down", || {
-            format!("{id} leads term {term}, and {silent:?} have not answered for a timeout")
+            format!(
+                "{id} still leads term {term}, although {silent:?} have not responded for an \
+                 election timeout"
+            )
         })
     }
 
@@ -130,6 +134,6 @@ fn confirmed_by_the_two(
     let membership = running.node.membership();
     let suffice = super::is_quorum(membership, |voter| [follower, leader].contains(voter));
     ensure(!is_confirmed || suffice, "read-context-fresh", || {
-        format!("{leader} confirms a read of {follower} at once: {membership:?}")
+        format!("{leader} confirms a read for {follower} without a quorum: {membership:?}")
     })
 }

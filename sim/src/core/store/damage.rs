@@ -1,8 +1,9 @@
-//! Damage to the files of a log: where, of which kind, and whether any log could notice it.
+//! Chooses the location and kind of damage to WAL files, and determines whether it is detectable.
 //!
-//! One double fault is beyond what any log can tell: power is lost before the proof of a sync is on
-//! disk, and what had been synced then rots; it reads as a torn end. Such damage is recognised here
-//! by the one thing that is believed of the log, the highest proof that is left.
+//! No log can detect one double fault: power is lost before the proof of a sync reaches the disk,
+//! and the synced data is then corrupted. The result looks like a torn write. This module
+//! recognizes that case by the highest remaining watermark, which is the only output of the WAL
+//! that it trusts.
 
 use super::wal::DIR;
 use quorate_base::env::sim::{SECTOR_BYTES, SimDisk, Tape};
@@ -81,11 +82,11 @@ impl Harm {
 impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.kind {
-            Kind::WrongBit(_) => "has a wrong bit",
-            Kind::Zeros(_) => "becomes zeros",
+            Kind::WrongBit(_) => "has a flipped bit",
+            Kind::Zeros(_) => "is zeroed",
             Kind::Unreadable(_) => "cannot be read",
         };
-        write!(f, "{} {what} from byte {} on", self.file, self.first)
+        write!(f, "{} {what} at byte {}", self.file, self.first)
     }
 }
 

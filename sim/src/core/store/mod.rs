@@ -1,8 +1,8 @@
-//! What a member keeps across a crash: hard state, log, and the newest snapshot of its machine.
+//! The state that survives a member's crash: hard state, log, and latest state machine snapshot.
 //!
-//! Two stores: the real write-ahead log on the simulated disk ([`wal`]), and a model of a disk that
-//! finishes several writes in any order ([`parallel`]). Both keep a plain copy of what is durable
-//! ([`Durable`]), which the checkers compare with what members say.
+//! There are two stores: the real write-ahead log on a simulated disk ([`wal`]), and a model of a
+//! disk that completes concurrent writes in any order ([`parallel`]). Both keep a plain copy of the
+//! durable state ([`Durable`]), which the checkers compare with the messages that members send.
 
 mod damage;
 pub mod parallel;

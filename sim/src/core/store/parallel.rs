@@ -1,7 +1,7 @@
-//! A disk that takes several writes at once and finishes them in any order.
+//! A disk that accepts concurrent writes and completes them in any order.
 //!
-//! What has been finished counts only up to the first gap; a crash keeps that prefix and perhaps
-//! some of what follows it without a gap, as a log on a real disk would.
+//! Completed writes count as durable only up to the first gap. A crash keeps that prefix, and
+//! possibly some of the writes that directly follow it, as a log on a real disk would.
 
 use super::Durable;
 use quorate_base::env::sim::Tape;

@@ -1,8 +1,8 @@
-//! The real write-ahead log on a simulated disk, and the state machine's snapshot beside it.
+//! The real write-ahead log on a simulated disk, together with a state machine snapshot.
 //!
-//! The snapshot stands for the revision log: it is saved atomically and durably before the log is
-//! told to begin behind it. What the log gives back after a crash is compared with what it had
-//! said was durable: nothing of that may be missing, and nothing may appear that was never written.
+//! The snapshot takes the place of the revision log. It is saved atomically and durably before the
+//! WAL is restarted after it. After a crash, the recovered log must contain everything that was
+//! reported as durable, and nothing that was never written.
 
 use super::damage::{Harm, read_from_device};
 use super::{Damage, Durable, Recovery};
@@ -79,9 +79,12 @@ impl WalStore {
         options.incarnation += 1;
         options.was_member = true;
         let opened = Wal::open(Arc::new(disk), DIR, options);
-        let (_, found) = opened.map_err(|error| format!("the log does not open: {error}"))?;
+        let (_, found) = opened.map_err(|error| format!("cannot open the log: {error}"))?;
         if found.verdict == Verdict::Corrupt {
-            return Err(format!("a healthy disk is judged {}", found.verdict));
+            return Err(format!(
+                "an undamaged disk has the verdict {}",
+                found.verdict
+            ));
         }
         self.judge(&self.adopt(&found)?)
     }
@@ -209,14 +212,14 @@ impl WalStore {
             Err(error) if self.rotten && !error.is_fatal() => {
                 return Ok(Recovery::Damaged(error.to_string()));
             }
-            Err(error) => return Err(format!("the log does not open: {error}")),
+            Err(error) => return Err(format!("cannot open the log: {error}")),
         };
         if found.verdict == Verdict::Corrupt {
             let text = format!("{}; in doubt: {:?}", found.verdict, found.damaged);
             return if self.rotten {
                 Ok(Recovery::Damaged(text))
             } else {
-                Err(format!("a healthy disk is judged {text}"))
+                Err(format!("an undamaged disk has the verdict {text}"))
             };
         }
         let recovered = self.adopt(&found)?;
@@ -225,7 +228,9 @@ impl WalStore {
             return if self.disk.has_stopped() {
                 Ok(Recovery::Stopped)
             } else {
-                Err(format!("the log cannot begin behind the snapshot: {error}"))
+                Err(format!(
+                    "cannot restart the log after the snapshot: {error}"
+                ))
             };
         }
         self.durable = recovered;
@@ -265,7 +270,7 @@ impl WalStore {
         };
         if self.durable.base.last.index.next() < first {
             return Err(format!(
-                "the log begins at {first}, the snapshot beside it ends before, at {}",
+                "there is a gap: the log starts at {first}, but the snapshot ends at {}",
                 self.durable.base.last
             ));
         }

@@ -1,5 +1,5 @@
-//! Runs the pods of one slot on its machine, with the arguments and files that the operator has
-//! given them, and reports how they are.
+//! A simulated kubelet. It runs the pods of one ordinal on its machine, with the arguments and
+//! files from the operator, and reports their status.
 
 use super::{CLAIMS, Kubernetes, claim, pod};
 use crate::nodes::machine::{Machine, Program};
@@ -46,7 +46,7 @@ fn program(kubernetes: &Kubernetes, name: &str) -> Option<Program> {
     let args: Vec<String> = args.map(|arg| arg.replace("$(POD_NAME)", name)).collect();
     let mut config = match flags::parse(CalledAs::QuorateNode, &args, &BTreeMap::new()) {
         Ok(Request::Run(config, _)) => *config,
-        other => panic!("the arguments of {name} start no node: {other:?}"),
+        other => panic!("the arguments of {name} do not start a node: {other:?}"),
     };
     config.snapshot_catchup_entries = kubernetes.world.options.kept_entries;
     Some(Program {

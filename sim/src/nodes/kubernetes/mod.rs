@@ -1,8 +1,10 @@
-//! A cluster that the operator runs: its planner and its Kubernetes platform as they ship, on a
-//! simulated API server. Pod N runs on machine N (`kubelet`), a `user` edits and meddles, and the
-//! `operator` crashes and loses answers.
+//! Simulates a cluster that the operator manages.
 //!
-//! This file holds what the operator must never do, and where it must end.
+//! The operator's real planner and Kubernetes platform run against a simulated API server. Pod N
+//! runs on machine N (`kubelet`). A `user` edits the spec and interferes with objects, and the
+//! `operator` crashes and loses responses.
+//!
+//! This file checks the operator's safety properties and the state to which it must converge.
 
 mod kubelet;
 mod operator;
@@ -131,14 +133,20 @@ impl Kubernetes {
                 (*slot >= state.replicas_min, "vote")
             };
             world.observer.ensure(is_kept, "keeps-voters", || {
-                format!("member {id:x} on m{slot} is whole and wanted, and has lost its {what}")
+                format!(
+                    "member {id:x} on m{slot} is intact and required by the spec, but lost its \
+                     {what}"
+                )
             });
         }
         let stopped = voters.values().filter(|slot| state.stopped.contains(slot));
         // Of one or two voters, none can be restarted without a gap.
         let has_quorum = stopped.count() <= (voters.len().saturating_sub(1) / 2).max(1);
         world.observer.ensure(has_quorum, "keeps-quorum", || {
-            format!("the operator has stopped slots {:?} at once", state.stopped)
+            format!(
+                "the operator stopped ordinals {:?} at the same time",
+                state.stopped
+            )
         });
     }
 
@@ -164,7 +172,7 @@ impl Kubernetes {
             let said =
                 conditions.filter(|it| it["type"] == "Progressing" || it["type"] == "Degraded");
             let said: Vec<String> = said.map(|it| it["message"].to_string()).collect();
-            format!("{} members of {wanted}: {}", members.len(), said.join(", "))
+            format!("{} of {wanted} members: {}", members.len(), said.join(", "))
         })
     }
 }

@@ -1,5 +1,7 @@
-//! The operator's process: pass after pass, with crashes before and after its effects, answers that
-//! are lost or late, and stale reads.
+//! The simulated operator process.
+//!
+//! It runs reconcile passes with injected faults: crashes before and after each effect, lost or
+//! late responses, and stale reads.
 
 use super::Kubernetes;
 use crate::mixture::one_of;

@@ -1,5 +1,7 @@
-//! Somebody with `kubectl`: changes the spec, meddles with objects, and answers the two things that
-//! the operator leaves to a human, a member that will not start and a lost quorum.
+//! A simulated `kubectl` user.
+//!
+//! The user changes the spec and interferes with objects. It also handles the two situations that
+//! the operator leaves to an administrator: a member that cannot start, and quorum loss.
 
 use super::{CLAIMS, Kubernetes, claim, pod};
 use crate::nodes::machine::Machine;
