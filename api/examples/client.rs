@@ -1,4 +1,4 @@
-//! Quorate from Rust, with the client of this crate: `cargo run -p quorate-api --example client`
+//! Uses Quorate from Rust with this crate's client: `cargo run -p quorate-api --example client`
 
 use quorate_api::client;
 use quorate_api::etcdserverpb::compare::{CompareTarget, TargetUnion};

@@ -1,8 +1,10 @@
-//! A thin client: a list of endpoints, timeouts, and the two ways of trying again.
+//! A thin gRPC client with a list of endpoints, timeouts, and separate retry rules for reads and
+//! writes.
 //!
-//! A read may be asked of one endpoint after another. A write is sent at most once: it moves on
-//! only while no connection could be made, and once sent, an answer that does not say what
-//! happened is reported as [`Error::OutcomeUnknown`] and never repeated.
+//! A read can be retried on each endpoint in turn. A write is sent at most once: the client tries
+//! the next endpoint only if it could not connect. If a write was sent and the response does not
+//! show whether it was applied, the client returns [`Error::OutcomeUnknown`] and never retries it.
+//!
 //! Must not know: what is read or written.
 
 use crate::admin::v1::admin_client::AdminClient;
@@ -80,14 +82,14 @@ impl fmt::Display for Error {
             Self::NoEndpoint => {
                 write!(
                     f,
-                    "no endpoint given: name at least one, for example 127.0.0.1:2379"
+                    "no endpoint given: specify at least one, for example 127.0.0.1:2379"
                 )
             }
             Self::BadEndpoint { endpoint, reason } => {
                 write!(f, "endpoint {endpoint:?} cannot be used: {reason}")
             }
             Self::Unreachable { tried } => {
-                write!(f, "no endpoint could be reached, nothing was sent")?;
+                write!(f, "no endpoint could be reached, so nothing was sent")?;
                 for (endpoint, why) in tried {
                     write!(f, "; {endpoint}: {why}")?;
                 }
@@ -98,8 +100,8 @@ impl fmt::Display for Error {
             }
             Self::OutcomeUnknown { endpoint, status } => write!(
                 f,
-                "{endpoint}: {} ({:?}): the write may or may not have happened, read before \
-                 repeating it",
+                "{endpoint}: {} ({:?}): the write may or may not have happened; read the current \
+                 state before retrying",
                 status.message(),
                 status.code()
             ),
@@ -233,9 +235,11 @@ impl Target {
             Some(("http", authority)) => (false, authority),
             Some(("https", authority)) => (true, authority),
             Some(("unix", path)) if options.tls.is_none() => (false, path),
-            Some(("unix", _)) => return Err(bad("TLS is spoken over TCP only".to_owned())),
+            Some(("unix", _)) => {
+                return Err(bad("TLS is not supported over Unix sockets".to_owned()));
+            }
             Some((scheme, _)) => {
-                return Err(bad(format!("scheme {scheme:?} is not supported, {FORMS}")));
+                return Err(bad(format!("scheme {scheme:?} is not supported; {FORMS}")));
             }
         };
         let tls = match (secure, &options.tls) {
@@ -252,9 +256,9 @@ impl Target {
             None => "http",
         };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{authority}"))
-            .map_err(|error| bad(format!("{error}, {FORMS}")))?;
+            .map_err(|error| bad(format!("{error}; {FORMS}")))?;
         if scheme != "unix" && endpoint.uri().port_u16().is_none() {
-            return Err(bad("the port is missing, use host:port".to_owned()));
+            return Err(bad("the port is missing; use host:port".to_owned()));
         }
         let endpoint = endpoint
             .connect_timeout(options.connect_timeout)

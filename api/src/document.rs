@@ -1,6 +1,7 @@
-//! A value as people read it: JSON, and the objects that Kubernetes stores, as JSON and as YAML.
+//! Formats stored values for display: JSON values, and Kubernetes objects as JSON or YAML.
 //!
-//! Anybody may have written the value, so size and depth of what is made of it are bounded.
+//! Values are untrusted, so the size and nesting depth of the result are bounded.
+//!
 //! Must not know: where the value comes from.
 
 use crate::kubernetes;
@@ -26,13 +27,13 @@ pub struct Document {
 /// Why a value that looks like a document cannot be shown as one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    #[error("the API server has encrypted this object, and only it has the key: ask kubectl")]
+    #[error("the API server has encrypted this object; read it with kubectl")]
     Encrypted,
-    #[error("{0} is a kind that this version of Quorate does not know: ask kubectl")]
+    #[error("this version of Quorate cannot decode the kind {0}; read the object with kubectl")]
     UnknownKind(String),
-    #[error("this begins like an object of Kubernetes, and is none")]
+    #[error("the value starts like a Kubernetes object but cannot be decoded as one")]
     Malformed,
-    #[error("this has more than {VALUES_MAX} parts or is nested too deeply to lay out")]
+    #[error("the value has more than {VALUES_MAX} elements or is nested too deeply to format")]
     TooLarge,
 }
 

@@ -1,4 +1,4 @@
-//! The host of an address, as URLs and endpoints of every kind have it.
+//! Validates the host part of an address, for all kinds of URLs and endpoints.
 
 /// Whether `text` can be the host of a URL: a name, an IPv4 address, or an IPv6 address in
 /// brackets. Whatever else stands there, such as a character that steers a terminal, is a mistake

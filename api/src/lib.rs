@@ -1,9 +1,15 @@
-//! The wire: etcd's client API and Quorate's admin service as messages, stubs and a thin client.
+//! The wire API: messages, gRPC stubs and a thin client for etcd's client API and Quorate's own
+//! services.
 //!
-//! The messages are generated from `api/proto` by `cargo xtask codegen` and committed, so that a
-//! build needs no code generator. Byte fields are [`prost::bytes::Bytes`]: decoding a request
-//! shares the buffer it arrived in.
-//! Must not know: how a member stores, replicates or answers anything.
+//! The messages are generated from `api/proto` by `cargo xtask codegen` and committed, so a build
+//! needs no code generator. Byte fields are [`prost::bytes::Bytes`], so a decoded request shares
+//! the buffer that it arrived in.
+//!
+//! The crate also holds the code that the server, the CLI and the operator must agree on: [`tls`]
+//! for certificates, [`limits`] for message sizes, [`settings`] for the settings file, and
+//! [`units`], [`moment`] and [`text`] for parsing user input.
+//!
+//! Must not know: how a member stores data, replicates it or serves requests.
 #![allow(
     missing_docs,
     reason = "the fields of messages are explained in the proto"

@@ -1,4 +1,4 @@
-//! Limits that both ends of a connection must agree on, with etcd's values.
+//! Limits that clients and servers must agree on. The values are the same as in etcd.
 
 /// The largest client request a member accepts by default (`--max-request-bytes`), in bytes.
 pub const REQUEST_BYTES_MAX: usize = 1_572_864;

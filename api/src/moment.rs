@@ -1,6 +1,6 @@
-//! Moments of the past as people write and read them.
+//! Parses and formats points in time, such as `90s` (ago) or `2026-01-31T14:30:00Z`.
 //!
-//! Must not know: what time it is.
+//! Must not know: the current time.
 
 use crate::text::excerpt;
 use crate::units::duration_ms;
@@ -40,8 +40,8 @@ impl fmt::Display for NoMoment {
         let (Self::Unreadable(text) | Self::TooExact(text)) = self;
         write!(
             f,
-            "{:?} is not a point in time. Write how long ago it was, such as 90s, 1h30m or 7d, or \
-             a time such as 2026-01-31T14:30:00Z",
+            "{:?} is not a point in time. Use an age, such as 90s, 1h30m or 7d, or a timestamp, \
+             such as 2026-01-31T14:30:00Z",
             excerpt(text)
         )
     }

@@ -1,10 +1,13 @@
-//! Settings that a node takes while it runs, as one file: whoever manages nodes writes it, nodes
-//! read it, and its digest tells which one a node has in force.
+//! The format of the settings file, which holds the settings that a node reloads at runtime.
 //!
-//! A line is `name=value`, the name being that of a flag; `#` begins a comment. Must not know: what
-//! a value means, where the file is.
-//! Caveat: a node does not start with a name it does not know, so a name that is added to [`NAMES`]
-//! must not be written for members of an older version.
+//! The operator writes the file and nodes read it. The file's digest identifies the version that a
+//! node has applied. Each line is `name=value`, where the name is a flag name. `#` starts a
+//! comment.
+//!
+//! Must not know: what a value means, where the file is.
+//!
+//! Caveat: a node does not start if the file has an unknown name. A name that is added to [`NAMES`]
+//! must therefore not be written for members of an older version.
 
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -25,19 +28,21 @@ pub const BYTES_MAX: usize = 16 << 10;
 /// Why a file of settings cannot be read. Each names the line and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    #[error("it has {0} bytes; {BYTES_MAX} are allowed")]
+    #[error("the file has {0} bytes, which exceeds the limit of {BYTES_MAX}")]
     Long(usize),
-    #[error("it is not UTF-8; write it as plain text")]
+    #[error("the file is not UTF-8; save it as plain text")]
     Text,
-    #[error("line {line} has no =; a line is name=value, and # begins a comment")]
+    #[error(
+        "line {line} has no =; write each line as name=value, or start it with # for a comment"
+    )]
     Form { line: usize },
     #[error(
-        "line {line}: \"{name}\" cannot change while the node runs; {} can. Take it out of the \
-         file and give it as a flag",
+        "line {line}: \"{name}\" cannot change while the node runs. Remove it from the file and \
+         pass it as a flag. The file accepts only {}",
         NAMES.join(", ")
     )]
     Name { line: usize, name: String },
-    #[error("line {line}: {name} is there twice; leave one of the two")]
+    #[error("line {line}: {name} is set twice; remove one of the two lines")]
     Twice { line: usize, name: &'static str },
 }
 
@@ -139,11 +144,11 @@ mod tests {
             ),
             (
                 b"log-level=info\nlog-level=debug\n",
-                "line 2: log-level is there twice",
+                "line 2: log-level is set twice",
             ),
             (b"=", "line 1: \"\" cannot change"),
             (b"gr\xf6\xdfe", "not UTF-8"),
-            (&[b'#'; BYTES_MAX + 1], "16385 bytes; 16384 are allowed"),
+            (&[b'#'; BYTES_MAX + 1], "exceeds the limit of 16384"),
         ];
         for (bytes, part) in table {
             let said = read(bytes).unwrap_err().to_string();

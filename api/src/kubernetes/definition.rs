@@ -1,4 +1,6 @@
-//! The one kind that an API server stores in a version that it no longer serves.
+//! Converts a stored CustomResourceDefinition from v1beta1 to v1.
+//!
+//! It is the only kind that the API server stores in a version that it no longer serves.
 
 use serde_json::{Map, Value};
 

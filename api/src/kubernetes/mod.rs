@@ -1,8 +1,10 @@
-//! Reads the protobuf that a Kubernetes API server stores, into the JSON that it would serve.
+//! Decodes the protobuf that the Kubernetes API server stores into the JSON that it would serve.
 //!
-//! Descriptors alone would not do: which field stands inline, which is left out while empty and how
-//! a time is written is known only to the Go types, from which `types.txt` is generated. A field of
-//! a later Kubernetes is shown by its number. Must not know: keys, revisions.
+//! Protobuf descriptors are not enough for this. Only the Go types define which fields are inlined,
+//! which are omitted when empty, and how times are formatted, so `types.txt` is generated from
+//! them. A field that was added in a later Kubernetes version is shown by its number.
+//!
+//! Must not know: keys, revisions.
 
 mod definition;
 mod schema;

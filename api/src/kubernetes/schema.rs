@@ -1,9 +1,9 @@
-//! The fields of Kubernetes' built-in kinds, from `types.txt`.
+//! The fields of the built-in Kubernetes kinds, parsed from `types.txt`.
 //!
 //! That file has a line `VERSION/KIND = TYPE` for each kind, and a line `TYPE: FIELD FIELD …` for
-//! each type. A field is `number,name,shape,type`. Its name is empty when its own fields stand in
-//! its place. Its shape is nothing for a plain value, `*` for an optional one, `[` for a list and
-//! `{` for a map, followed by `?` when JSON leaves it out while it is empty.
+//! each type. A field is `number,name,shape,type`. The name is empty if the field is inlined. The
+//! shape is empty for a plain value, `*` for an optional value, `[` for a list and `{` for a map. A
+//! trailing `?` means that JSON omits the field when it is empty.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

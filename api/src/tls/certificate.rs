@@ -1,7 +1,8 @@
-//! What a certificate says, in plain values: who, until when, for which names.
+//! Extracts a certificate's subject, validity period and names as plain values.
 //!
-//! Reads any bytes without trusting them; that a certificate is genuine is for the handshake to
-//! find out. Must not know: files, connections.
+//! The input is untrusted. This module only parses it, and the handshake verifies it.
+//!
+//! Must not know: files, connections.
 
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
@@ -84,7 +85,7 @@ impl Certificate {
         let addresses = self.ip_addresses.iter().map(ToString::to_string);
         let names: Vec<String> = self.dns_names.iter().cloned().chain(addresses).collect();
         if names.is_empty() {
-            "no name at all".to_owned()
+            "no names".to_owned()
         } else {
             names.join(", ")
         }

@@ -1,7 +1,9 @@
-//! The calling side: what a client trusts and shows, and a gRPC channel over it.
+//! Client-side TLS: the trusted CAs, the client certificate, and a gRPC channel that uses them.
 //!
-//! The member's certificate is always checked against the host that was dialled, unless that was
-//! switched off by hand. Must not know: which call is made, command lines.
+//! The member's certificate is always verified against the dialed host, unless the user has
+//! explicitly disabled verification.
+//!
+//! Must not know: which call is made, command lines.
 
 use super::certificate::Certificate;
 use super::files::{self, FileError};
@@ -93,7 +95,7 @@ impl ClientTls {
         let server_name = material.server_name.clone().map(|name| {
             ServerName::try_from(name.clone()).map_err(|_| FileError::BadCertificate {
                 path: "server name".to_owned(),
-                why: format!("{name:?} is neither a DNS name nor an address"),
+                why: format!("{name:?} is not a DNS name or an IP address"),
             })
         });
         Ok(Self {

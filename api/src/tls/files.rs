@@ -1,8 +1,10 @@
-//! PEM files: certificates, private keys, revocation lists.
+//! Reads certificates, private keys and revocation lists from PEM files.
 //!
-//! Bounded in size, and every error names the file and what to do about it. Assumes that whoever
-//! writes a file replaces it as a whole or repairs it soon: a reader that finds half a file gets an
-//! error and asks again. Must not know: what the certificates are for.
+//! File sizes are bounded, and every error names the file and the remedy. This module assumes that
+//! a writer replaces a file atomically or completes it soon. A reader that finds a partial file
+//! gets an error and retries.
+//!
+//! Must not know: what the certificates are for.
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -20,18 +22,19 @@ pub const CERTIFICATES_MAX: usize = 1024;
 /// Why a certificate file cannot be used. The text names the file and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    #[error("{path}: {source}. Check that the file exists and that this user may read it")]
+    #[error("{path}: {source}. Check that the file exists and that this user can read it")]
     Read {
         path: String,
         source: std::io::Error,
     },
     #[error(
-        "{path} is longer than {FILE_BYTES_MAX} bytes or holds more than {CERTIFICATES_MAX} \
-         certificates; name a file that holds only what is needed"
+        "{path} is longer than {FILE_BYTES_MAX} bytes or contains more than {CERTIFICATES_MAX} \
+         certificates; remove the entries that are not needed"
     )]
     TooLarge { path: String },
     #[error(
-        "{path} holds no {wanted} in PEM form ({why}); it needs a block -----BEGIN {block}-----"
+        "{path} contains no {wanted} in PEM format ({why}); expected a -----BEGIN {block}----- \
+         block"
     )]
     NotPem {
         path: String,
@@ -41,21 +44,21 @@ pub enum FileError {
         why: String,
     },
     #[error(
-        "{path} holds an encrypted private key; nobody could type the password. Store it \
-         decrypted, readable by this user only"
+        "{path} contains an encrypted private key, which is not supported. Decrypt the key, and \
+         make the file readable only by this user"
     )]
     Encrypted { path: String },
-    #[error("{path}: a certificate in it cannot be used: {why}")]
+    #[error("{path} contains a certificate that cannot be used: {why}")]
     BadCertificate { path: String, why: String },
     #[error(
-        "{path}: the private key cannot be used ({why}); supported are RSA of 2048 to 4096 bits, \
-         ECDSA on P-256, P-384 and P-521, and Ed25519. Create one with `openssl req -newkey \
-         rsa:2048`"
+        "{path}: the private key cannot be used ({why}). The supported types are RSA with 2048 to \
+         4096 bits, ECDSA on P-256, P-384 or P-521, and Ed25519. Create a key with `openssl req \
+         -newkey rsa:2048`"
     )]
     BadKey { path: String, why: String },
     #[error(
-        "the private key in {key} does not belong to the certificate in {certificate}; give the \
-         two files that were issued together"
+        "the private key in {key} does not belong to the certificate in {certificate}; use the key \
+         and certificate that were issued together"
     )]
     NoPair { certificate: String, key: String },
 }
@@ -93,8 +96,10 @@ pub fn normalize(pem: &[u8]) -> Vec<u8> {
 
 fn damage(error: &pem::Error) -> String {
     match error {
-        pem::Error::MissingSectionEnd { .. } => "a block has no END line; the file may be cut off",
-        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is damaged, or lacks its line end",
+        pem::Error::MissingSectionEnd { .. } => {
+            "a block has no END line; the file may be truncated"
+        }
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is malformed or has no line break",
         _ => "a block is not valid base64",
     }
     .to_owned()
@@ -228,7 +233,7 @@ fn describe(bytes: &[u8]) -> String {
         return "it is empty".to_owned();
     }
     if bytes.first() == Some(&DER_SEQUENCE) {
-        return "it is in DER form; convert it to PEM".to_owned();
+        return "it is in DER format; convert it to PEM".to_owned();
     }
     let normal = normalize(bytes);
     let text = String::from_utf8_lossy(&normal);
@@ -241,7 +246,7 @@ fn describe(bytes: &[u8]) -> String {
     if blocks.is_empty() {
         "it has no PEM block".to_owned()
     } else {
-        format!("it holds {}", blocks.join(", "))
+        format!("it contains {}", blocks.join(", "))
     }
 }
 
@@ -279,18 +284,20 @@ mod tests {
 
         let text = refusal(certificates("ca.pem", key.as_bytes()));
         assert!(
-            text.contains("ca.pem holds no certificate") && text.contains("it holds PRIVATE KEY"),
+            text.contains("ca.pem contains no certificate")
+                && text.contains("it contains PRIVATE KEY"),
             "{text}"
         );
         assert!(refusal(certificates("ca.pem", b"")).contains("it is empty"));
         assert!(refusal(certificates("ca.pem", b"hello")).contains("no PEM block"));
         assert!(refusal(certificates("ca.pem", &[0x30, 0x82])).contains("DER form"));
         assert!(
-            refusal(private_key("k.pem", certificate.as_bytes())).contains("it holds CERTIFICATE")
+            refusal(private_key("k.pem", certificate.as_bytes()))
+                .contains("it contains CERTIFICATE")
         );
         let locked =
             b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
-        assert!(refusal(private_key("k.pem", locked)).contains("Store it decrypted"));
+        assert!(refusal(private_key("k.pem", locked)).contains("Decrypt the key"));
         assert!(refusal(revocation_lists("crl.pem", b"x")).contains("X509 CRL"));
     }
 

@@ -1,8 +1,13 @@
-//! TLS as every part of Quorate needs it: reading certificate files, saying what a certificate
-//! holds, connecting to a member, and telling people why a handshake failed.
+//! TLS code that all parts of Quorate share.
 //!
-//! One provider of cryptography (ring, plus P-521) and one library (rustls) for all; nothing here
-//! decides which port asks for what. Must not know: flags, members, Kubernetes.
+//! [`files`] reads PEM files, and [`certificate`] extracts a certificate's fields. [`trust`]
+//! verifies certificate chains, and [`verify`] runs that check without a connection. [`client`]
+//! connects to a member, and [`reason`] explains why a handshake failed.
+//!
+//! Every connection uses one TLS library (rustls) and one cryptography provider (ring, plus P-521).
+//! This module does not decide what each port requires.
+//!
+//! Must not know: flags, members, Kubernetes.
 
 pub mod certificate;
 pub mod client;

@@ -1,6 +1,6 @@
-//! Why a handshake failed: a word for counting, from a closed list, and a sentence for people.
+//! Explains a failed handshake with a metric label from a fixed list and a message for the user.
 //!
-//! Must not know: which side of the connection we are on, who counts.
+//! Must not know: which side of the connection we are on, which metric uses the label.
 
 use super::certificate::utc;
 use rustls::pki_types::UnixTime;
@@ -118,20 +118,20 @@ pub(super) fn webpki_error(error: webpki::Error) -> Error {
         W::RequiredEkuNotFoundContext(_) | W::EmptyEkuExtension => return C::InvalidPurpose.into(),
         W::UnsupportedSignatureAlgorithmContext(_) => UNSUPPORTED_ALGORITHM,
         W::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            "its certificate's signature does not fit the trusted CA's key. Another CA with the \
+            "its certificate's signature does not match the trusted CA's key. Another CA with the \
              same name issued it, or a P-256 or P-384 CA signed with SHA-512 instead of `-sha256`"
         }
         W::EndEntityUsedAsCa | W::PathLenConstraintViolated => {
-            "an issuer in its chain may not sign it; issue that CA with `basicConstraints=CA:TRUE` \
-             and a sufficient `pathlen`"
+            "an issuer in its chain is not allowed to sign it; reissue that CA with \
+             `basicConstraints=CA:TRUE` and a sufficient `pathlen`"
         }
         W::NameConstraintViolation => {
             "its certificate has a name that the name constraints of its CA forbid; remove that \
              name from `subjectAltName`"
         }
         W::UnsupportedCriticalExtension => {
-            "its certificate has an unknown extension that is marked `critical`; issue it without \
-             that mark"
+            "its certificate has an unknown extension that is marked `critical`; reissue it \
+             without that flag"
         }
         W::InvalidCrlSignatureForPublicKey | W::IssuerNotCrlSigner => {
             "the revocation list was not signed by its CA; create it with `openssl ca -gencrl`"
@@ -147,15 +147,20 @@ pub fn explain(error: &Error) -> HandshakeFailure {
         Error::InvalidCertificate(error) => explain_certificate(error),
         Error::NoCertificatesPresented => failure(
             Reason::NoCertificate,
-            "it showed no certificate, and one is required; give it one issued by the trusted CA",
+            "it presented no certificate, but one is required; configure it with a certificate \
+             from the trusted CA",
         ),
         Error::AlertReceived(alert) => failure(
             Reason::RefusedByOther,
-            &format!("the other side refused us: {}", alert_text(*alert)),
+            &format!(
+                "the other side rejected the handshake: {}",
+                alert_text(*alert)
+            ),
         ),
         Error::InvalidMessage(_) => failure(
             Reason::Plaintext,
-            "what arrived is not TLS; use http:// for a plaintext port, and https:// for a TLS port",
+            "the data received is not TLS; use http:// for a plaintext port, and https:// for a \
+             TLS port",
         ),
         Error::PeerIncompatible(_) => failure(
             Reason::Incompatible,
@@ -180,30 +185,33 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
         E::ExpiredContext { time, not_after } => (
             Reason::Expired,
             format!(
-                "its certificate expired on {}; renew it, or set the clock",
+                "its certificate expired on {}; renew it, or correct the clock",
                 compared(*not_after, *time)
             ),
         ),
         E::NotValidYet => (
             Reason::NotYetValid,
-            "its certificate is not valid yet: the clocks differ; set both by NTP".to_owned(),
+            "its certificate is not valid yet; synchronize the clocks of both hosts with NTP"
+                .to_owned(),
         ),
         E::NotValidYetContext { time, not_before } => (
             Reason::NotYetValid,
             format!(
-                "its certificate is not valid before {}: the clocks differ; set both by NTP",
+                "its certificate is not valid before {}; synchronize the clocks of both hosts with \
+                 NTP",
                 compared(*not_before, *time)
             ),
         ),
         E::UnknownIssuer => (
             Reason::UnknownAuthority,
-            "its certificate is foreign: no CA trusted here has signed it; issue it from the \
-             trusted CA, or trust its CA"
+            "its certificate is signed by an unknown CA; issue it from the trusted CA, or add its \
+             CA to the trusted CAs"
                 .to_owned(),
         ),
         E::NotValidForName => (
             Reason::WrongName,
-            "its certificate is made out for another name; issue it with the name it is reached by"
+            "its certificate is issued for another name; reissue it with the dialed host in \
+             `subjectAltName`"
                 .to_owned(),
         ),
         E::NotValidForNameContext {
@@ -212,8 +220,8 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
         } => (
             Reason::WrongName,
             format!(
-                "its certificate is not issued for {}, but for [{}]; issue it with the name it \
-                 is reached by in `subjectAltName`",
+                "its certificate is not issued for {}, but for [{}]; reissue it with the dialed host \
+                 in `subjectAltName`",
                 expected.to_str(),
                 presented.join(", ")
             ),
@@ -250,35 +258,39 @@ fn explain_unusable(error: &CertificateError) -> String {
 /// A limit of validity beside the time here, so that people see which of the two is wrong.
 fn compared(limit: UnixTime, time: UnixTime) -> String {
     let shown = |time: UnixTime| utc(i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
-    format!("{}, and here it is {}", shown(limit), shown(time))
+    format!("{} (the current time is {})", shown(limit), shown(time))
 }
 
 fn alert_text(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateExpired => {
-            "our certificate has expired, or is not valid yet by its clock; renew it, or compare \
-             the clocks"
+            "our certificate has expired or is not valid yet, according to its clock; renew the \
+             certificate, or synchronize the clocks"
                 .to_owned()
         }
         AlertDescription::UnknownCA => {
-            "it does not trust the CA of our certificate; use one that it trusts".to_owned()
+            "it does not trust the CA of our certificate; use a certificate from a CA that it \
+             trusts"
+                .to_owned()
         }
         AlertDescription::CertificateRequired => {
-            "it requires a certificate of us and got none".to_owned()
+            "it requires a client certificate, and we sent none".to_owned()
         }
         AlertDescription::CertificateRevoked => "our certificate has been revoked".to_owned(),
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::DecryptError
         | AlertDescription::UnsupportedCertificate => {
-            "it does not accept our certificate; its own log says why".to_owned()
+            "it does not accept our certificate; see its log for the reason".to_owned()
         }
-        AlertDescription::AccessDenied => "our certificate is not among those it allows".to_owned(),
+        AlertDescription::AccessDenied => {
+            "the name in our certificate is not on its allowlist".to_owned()
+        }
         AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
             "it supports none of our TLS versions or cipher suites".to_owned()
         }
         other => format!(
-            "it sent TLS alert {}; its own log has the reason",
+            "it sent TLS alert {}; see its log for the reason",
             u8::from(other)
         ),
     }
@@ -298,8 +310,8 @@ pub fn explain_io(error: &io::Error) -> HandshakeFailure {
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe => HandshakeFailure::new(
             Reason::Closed,
-            "the other side closed the connection during the handshake; its log may say why, or \
-             it does not speak TLS",
+            "the other side closed the connection during the handshake; check its log, and that \
+             the port serves TLS",
         ),
         _ => HandshakeFailure::new(Reason::Closed, error.to_string()),
     }
@@ -361,12 +373,12 @@ mod tests {
             (
                 CertificateError::UnknownIssuer,
                 Reason::UnknownAuthority,
-                "foreign",
+                "unknown CA",
             ),
             (
                 CertificateError::NotValidForName,
                 Reason::WrongName,
-                "issue it with",
+                "reissue it with",
             ),
             (CertificateError::NotValidYet, Reason::NotYetValid, "clocks"),
             (CertificateError::Revoked, Reason::Revoked, "new one"),
@@ -397,7 +409,7 @@ mod tests {
         };
         let text = explain(&Error::from(early)).text;
         assert!(
-            text.contains("before 1970-01-01T00:20:00Z, and here it is 1970-01-01T00:00:00Z"),
+            text.contains("before 1970-01-01T00:20:00Z (the current time is 1970-01-01T00:00:00Z)"),
             "{text}"
         );
         let late = CertificateError::ExpiredContext {
@@ -405,7 +417,7 @@ mod tests {
             not_after: at(0),
         };
         let text = explain(&Error::from(late)).text;
-        assert!(text.contains("here it is 1970-01-01T00:20:00Z"), "{text}");
+        assert!(text.contains("time is 1970-01-01T00:20:00Z"), "{text}");
     }
 
     #[test]

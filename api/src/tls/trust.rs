@@ -60,8 +60,8 @@ impl Trust {
             path: name.to_owned(),
             wanted: "usable revocation list",
             block: "X509 CRL",
-            why: "it must be a complete list of version 2; set `crlnumber` in the configuration \
-                  of `openssl ca -gencrl`"
+            why: "it must be a complete version 2 CRL; set `crlnumber` in the configuration of \
+                  `openssl ca -gencrl`"
                 .to_owned(),
         })?;
         self.revoked.push(list.into());
@@ -170,7 +170,7 @@ fn check_issuer(der: &[u8], now: UnixTime) -> Result<(), Unusable> {
     let is_ca = ca.is_ca() || ca.version() == X509Version::V1;
     if !is_ca || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err(Unusable(format!(
-            "its issuer ({name}) may not sign certificates; create the CA with `-addext \
+            "its issuer ({name}) is not allowed to sign certificates; create the CA with `-addext \
              basicConstraints=CA:TRUE -addext keyUsage=keyCertSign,cRLSign`"
         )));
     }

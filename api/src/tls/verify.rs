@@ -1,7 +1,9 @@
-//! Whether a certificate would be accepted, found out without a connection.
+//! Checks whether a certificate would be accepted, without opening a connection.
 //!
-//! For whoever hands certificates on and wants to know before those who use them. The same library
-//! decides as in a handshake. Must not know: where certificates come from.
+//! Code that distributes certificates uses this to find problems before the certificates are in
+//! use. The same library makes the decision here and in a handshake.
+//!
+//! Must not know: where certificates come from.
 
 use super::Trust;
 use super::reason::{HandshakeFailure, explain};
@@ -44,9 +46,12 @@ pub fn accepts_caller(
 fn split<'a, 'b>(
     chain: &'a [CertificateDer<'b>],
 ) -> Result<(&'a CertificateDer<'b>, &'a [CertificateDer<'b>]), HandshakeFailure> {
-    chain
-        .split_first()
-        .ok_or_else(|| HandshakeFailure::new(super::Reason::BadCertificate, "there is none"))
+    chain.split_first().ok_or_else(|| {
+        HandshakeFailure::new(
+            super::Reason::BadCertificate,
+            "the certificate chain is empty",
+        )
+    })
 }
 
 fn unusable(error: &dyn std::fmt::Display) -> HandshakeFailure {
