@@ -1,4 +1,4 @@
-//! Three members count together under a lock, and go on when one of them has left.
+//! Three members increment a counter under a lock, and continue after one of them has left.
 //!
 //! `cargo run -p quorate-node --example counter`
 
@@ -42,7 +42,7 @@ async fn count(store: &Store) -> Result<(), Status> {
         failure: Vec::new(),
     };
     if !store.txn(increment).await?.succeeded {
-        println!("the lock was lost, and nothing is written");
+        println!("the lock was lost, so nothing was written");
     }
     lock.release().await
 }

@@ -1,4 +1,4 @@
-//! A registry of workers in one process: each is listed for as long as it holds its lease.
+//! A worker registry in one process. Each worker is listed for as long as it holds its lease.
 //!
 //! `cargo run -p quorate-node --example registry`
 

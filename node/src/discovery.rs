@@ -1,7 +1,9 @@
-//! `--discovery-srv`: the first members of a cluster, from SRV records by etcd's names.
+//! `--discovery-srv`: finds a cluster's initial members in DNS SRV records, which have the same
+//! names as in etcd.
 //!
-//! The question goes by TCP, in which no answer is cut short. Must not know: what becomes of the
-//! list.
+//! Queries use TCP, so responses are never truncated.
+//!
+//! Must not know: how the member list is used.
 
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
 use quorate_base::env::{Disk, Network};
@@ -95,7 +97,7 @@ pub fn resolve(
         Err(why) if disk.exists(WAL_DIR).unwrap_or(false) => {
             tracing::warn!(
                 why,
-                "discovery has failed; a member that has run does without it"
+                "SRV discovery failed; continuing with the membership in the data directory"
             );
             // The list names this member alone, which must not found a cluster of it.
             *state = InitialState::Existing;
@@ -110,7 +112,10 @@ fn members(
     network: &dyn Network,
     resolver: &Resolver,
 ) -> Result<Vec<InitialMember>, String> {
-    let discovery = config.discovery.as_ref().ok_or("no domain is given")?;
+    let discovery = config
+        .discovery
+        .as_ref()
+        .ok_or("no discovery domain is configured")?;
     let (scheme, service) = match config.tls.peer {
         Some(_) => ("https", "_etcd-server-ssl"),
         None => ("http", "_etcd-server"),
@@ -120,7 +125,7 @@ fn members(
         "{service}{dash}{}._tcp.{}",
         discovery.name, discovery.domain
     );
-    let mut answer = Err(format!("{RESOLVERS} names no server"));
+    let mut answer = Err(format!("{RESOLVERS} lists no name server"));
     for name in resolver.candidates(&name) {
         for server in &resolver.servers {
             answer = answer.or_else(|_| {
@@ -128,7 +133,7 @@ fn members(
             });
         }
     }
-    let targets = answer.map_err(|why| format!("{name} cannot be looked up: {why}"))?;
+    let targets = answer.map_err(|why| format!("DNS lookup of {name} failed: {why}"))?;
     let places = |authority: &str| network.resolve(authority).unwrap_or_default();
     let ours = config
         .advertise_peer_urls
@@ -146,8 +151,8 @@ fn members(
     let members: Vec<InitialMember> = targets.iter().map(member).collect();
     if members.iter().all(|member| member.name != config.name) {
         return Err(format!(
-            "{name} lists {targets:?}, and none of them is at an address of \
-             --initial-advertise-peer-urls; add a record for this member"
+            "the SRV records of {name} list {targets:?}, but none of them resolves to an address \
+             in --initial-advertise-peer-urls; add a record for this member"
         ));
     }
     Ok(members)

@@ -1,6 +1,6 @@
-//! Why a node does not run, and the exit code that goes with it.
+//! The errors that prevent a node from running, and their exit codes.
 //!
-//! Must not know: what the pieces do, only what they report.
+//! Must not know: what the components do, only which errors they return.
 
 use crate::server::ServeError;
 use crate::settings::SettingsError;
@@ -35,8 +35,8 @@ pub enum RunError {
     Discovery(String),
     /// The peer port.
     #[error(
-        "cannot listen on {address} for peers: {source}. Choose a free address, or stop what holds \
-         it"
+        "cannot listen on {address} for peers: {source}. Choose a free address, or stop the \
+         process that uses this one"
     )]
     ListenPeer {
         /// Which.
@@ -51,7 +51,7 @@ pub enum RunError {
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
     /// Signals cannot be awaited.
-    #[error("cannot wait for signals: {0}")]
+    #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
 }
 

@@ -1,5 +1,8 @@
-//! JSON web tokens as etcd makes them: the claims `username`, `revision` and `exp`, signed by the
-//! one method that the member was told. What a token says about its method decides nothing.
+//! Signs and verifies JSON Web Tokens in etcd's format, with the claims `username`, `revision` and
+//! `exp`.
+//!
+//! Only the configured signing method is used. The algorithm that a token names never selects the
+//! method.
 //!
 //! Must not know: users, passwords, the clock.
 
@@ -59,8 +62,8 @@ impl Method {
             "EdDSA" => Self::Ed25519,
             _ => {
                 return Err(format!(
-                    "sign-method={name} is not served; choose EdDSA, or ES, HS, RS or PS with \
-                     256, 384 or 512"
+                    "sign-method={name} is not supported; use EdDSA, or ES, HS, RS or PS followed \
+                     by 256, 384 or 512"
                 ));
             }
         })
@@ -201,11 +204,11 @@ impl Jwt {
         })?;
         let own = signer.as_ref().and_then(Signer::public_key);
         if signer.is_some() && given.is_some() && own != given {
-            return Err("pub-key does not belong to priv-key; leave it out".to_owned());
+            return Err("pub-key does not belong to priv-key; remove pub-key".to_owned());
         }
         let verifier = own.or(given).and_then(|key| Verifier::new(method, key));
         if signer.is_none() && verifier.is_none() {
-            return Err("a key is missing; give priv-key=FILE".to_owned());
+            return Err("no key is configured; set priv-key=FILE".to_owned());
         }
         Ok(Self {
             settings: settings.clone(),
@@ -264,8 +267,8 @@ fn read_key<T>(
         .map_err(|error| format!("{path:?} cannot be read: {error}"))?;
     let unfit = || {
         format!(
-            "{path:?} has no key for this sign-method. Make one with the defaults of `openssl genpkey`; \
-         RSA has 2048, 3072 or 4096 bits"
+            "{path:?} has no key for this sign-method. Generate one with the defaults of `openssl \
+             genpkey`; an RSA key must have 2048, 3072 or 4096 bits"
         )
     };
     parse(&bytes).map(Some).ok_or_else(unfit)

@@ -1,12 +1,28 @@
-//! The server: a member of a cluster with its log, its state machine and its surfaces, as a
-//! library.
+//! The Quorate server as a library: one cluster member with its log, state machine and APIs.
 //!
-//! A program that wants a store of its own begins at [`embed`]. [`run`] does what a process does:
-//! start a [`Node`], wait for a signal, stop in good order. [`flags`] and [`config`] say what a
-//! node can be told, and [`snapshot`] makes a data directory of a backup.
+//! To embed a store in an application, start at [`embed`]. [`run`] is the main function of a server
+//! process: it starts a [`Node`], waits for a signal, and shuts down gracefully. [`flags`] and
+//! [`config`] define a node's configuration, and [`snapshot`] restores a data directory from a
+//! backup.
 //!
-//! The layers below the server are separate crates. From the bottom up, they are `quorate-base`,
-//! `quorate-storage`, `quorate-kv` and `quorate-member`.
+//! A request passes through these layers. The lower four are separate crates.
+//!
+//! ```text
+//! gRPC and HTTP clients      embedding application
+//!         |                          |
+//!   server                         embed
+//!         |                          |
+//!         +------------+-------------+
+//!                      |
+//!   service            validation, permissions, quota, admission, watches
+//!   quorate-member     Raft replication, peer transport, member lifecycle
+//!   quorate-kv         the state machine: keys, leases, users and roles
+//!   quorate-storage    the write-ahead log and the revision log
+//!   quorate-base       interfaces to the clock, disk, network and randomness
+//! ```
+//!
+//! `server` only decodes requests and encodes responses. All API semantics are in `service`, so
+//! gRPC, HTTP and embedded callers get the same behavior.
 
 mod data_dir;
 mod discovery;
@@ -99,8 +115,8 @@ impl Node {
         )?;
         if tls.client.is_some() && *settings.client_plaintext().borrow() {
             tracing::warn!(
-                "client-plaintext is on: clients without TLS are served as well, and asked for no \
-                 certificate, whatever others must show. Turn it off when all of them use TLS"
+                "client-plaintext is on: the client port also accepts clients without TLS, which \
+                 bypass all client certificate checks. Turn it off once all clients use TLS"
             );
         }
         let auto_compaction = settings.auto_compaction();
@@ -223,14 +239,15 @@ pub async fn run(config: NodeConfig) -> Result<(), RunError> {
         // Test harnesses and installers of etcd wait for these very words.
         tracing::info!("ready to serve client requests");
         if let Err(error) = quorate_base::env::real::notify_supervisor() {
-            tracing::warn!(%error, "systemd cannot be told that this member is ready");
+            tracing::warn!(%error, "failed to notify systemd that this member is ready");
         }
         std::future::pending().await
     };
     tokio::select! {
         () = announce => {}
         () = service.removed(), if ends_when_removed => {
-            tracing::warn!("stopping: this member was removed; its data directory is of no more use");
+            tracing::warn!("stopping: this member was removed from the cluster; its data directory \
+                            is no longer needed");
         }
         ended = node.ended() => return ended,
         _ = terminate.recv() => tracing::info!("stopping: SIGTERM"),

@@ -1,9 +1,11 @@
-//! What a node can be told while it runs: the values in force, from the command line and from a
-//! file over it that is read again when it changes.
+//! The current values of the settings that can change at runtime.
 //!
-//! Whoever asks gets what is in force, without a lock. A file that cannot be read or makes no sense
-//! replaces nothing: what was in force stays, the log and the admin service say why.
-//! Must not know: who writes the file, what a quota or a level is good for.
+//! They come from the command line and from the settings file, which overrides it and is reloaded
+//! when it changes. Readers get the current values without a lock. If the file is unreadable or
+//! invalid, the previous values remain in effect, and the log and the admin service report the
+//! reason.
+//!
+//! Must not know: what writes the file, what a quota or a log level is used for.
 
 use crate::config::{AutoCompaction, Console, HotSettings};
 use crate::flags::hot_over;
@@ -222,7 +224,7 @@ impl Settings {
             auto_compaction = %new.hot.auto_compaction,
             client_plaintext = new.hot.client_plaintext,
             digest = %new.digest,
-            "settings in force"
+            "applied the settings file"
         );
         self.in_force.store(Arc::new(new));
     }
@@ -233,8 +235,7 @@ impl Settings {
             self.reload_failed.inc();
             tracing::error!(
                 reason = %error,
-                "the settings file has changed and cannot be used; the settings before it stay in \
-                 force"
+                "the changed settings file cannot be used; keeping the previous settings"
             );
         }
         let problem = error.to_string();
@@ -336,7 +337,7 @@ mod tests {
         let before = settings.in_force();
         let table = [
             ("quota-backend-bytes=much", "is not a size"),
-            ("log-level=loud", "is none of debug, info, warn, error"),
+            ("log-level=loud", "must be one of debug, info, warn, error"),
             ("client-plaintext=maybe", "is neither true nor false"),
             ("data-dir=/", "line 1: \"data-dir\" cannot change"),
         ];

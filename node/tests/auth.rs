@@ -1,4 +1,5 @@
-//! What auth refuses. `cargo xtask differential` compares what it allows with etcd.
+//! Tests the requests that auth rejects. `cargo xtask differential` compares the allowed requests
+//! with etcd.
 
 use crate::lone::Lone;
 use quorate_kv::auth::AuthOp;

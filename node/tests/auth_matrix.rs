@@ -1,5 +1,7 @@
-//! Every call × who asks × leader, follower, alarm × gRPC, gateway, plain HTTP, against a model
-//! that judges an interval key by key.
+//! Tests permissions against a model that checks a key range one key at a time.
+//!
+//! It covers every combination of call, caller, member state (leader, follower, alarm) and protocol
+//! (gRPC, gateway, plain HTTP).
 
 use crate::auth::{guard, post};
 use crate::lone::Lone;

@@ -1,5 +1,6 @@
-//! A whole node with the system's clock: the settings of automatic compaction reach the thread
-//! that follows them, at its start and while it runs, and it ends with the node.
+//! Tests auto-compaction on a full node with the system clock.
+//!
+//! The compactor thread receives its settings at startup and at runtime, and exits with the node.
 
 use crate::lone;
 use quorate_node::Node;

@@ -1,4 +1,4 @@
-//! The store inside a program, and the examples of it.
+//! Tests the embedded store and its examples.
 
 #[path = "../examples/counter.rs"]
 mod counter;

@@ -1,4 +1,4 @@
-//! Looking around in a store: children, search, claims, and the door of the console.
+//! Tests browsing a store: children, search, leases, and the console's API.
 
 use crate::auth::{guard, log_in, post};
 use crate::lone::Lone;

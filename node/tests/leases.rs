@@ -1,4 +1,4 @@
-//! Leases, and the locks and elections that are made of them.
+//! Tests leases, and the locks and elections that are built on them.
 
 use crate::lone::{Lone, next, until};
 use crate::watches::{Watching, all_from};

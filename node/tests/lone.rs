@@ -1,4 +1,5 @@
-//! A whole node that is the only member of its cluster, with the system's clock and ports.
+//! A test fixture: a full node that is its cluster's only member, with the system clock and real
+//! ports.
 
 use quorate_api::{client, etcdserverpb as pb};
 use quorate_node::client::{Bootstrap, Caller, Terms};

@@ -1,4 +1,4 @@
-//! Tests of the node through its public door, in one binary.
+//! Integration tests of the node's public API, in one binary.
 
 mod auth;
 mod auth_matrix;

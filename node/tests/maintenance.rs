@@ -1,4 +1,4 @@
-//! Alarms, and snapshot files from the stream to the restored store.
+//! Tests alarms, and snapshots from download to restore.
 
 use crate::auth::post;
 use crate::lone::{Lone, until};
@@ -137,7 +137,7 @@ async fn a_restored_store_has_the_keys_a_higher_revision_and_no_alarm() {
         restore()
             .unwrap_err()
             .to_string()
-            .contains("no empty directory")
+            .contains("not an empty directory")
     );
     for start in 1..=2 {
         let mut store = Store::start(member.clone()).unwrap();

@@ -1,4 +1,4 @@
-//! `docs/openapi.json` is what a member serves, and says what its routes do.
+//! Checks that `docs/openapi.json` matches both the served document and the routes' behavior.
 
 use crate::lone::Lone;
 use serde_json::Value;

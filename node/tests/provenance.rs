@@ -1,5 +1,4 @@
-//! When and by whom a revision was made, on a whole node, by the calls that a program makes which
-//! embeds it.
+//! Tests that a full node records the time and author of each revision, through the embedding API.
 
 use crate::lone;
 use quorate_base::env::Clock;

@@ -1,5 +1,7 @@
-//! A whole node at its quota, over the network: what deletions and a compaction set free can be
-//! written again, without a restart and without a further command.
+//! Tests a full node at its quota, over the network.
+//!
+//! The space that deletes and compaction free is writable again without a restart or another
+//! command.
 
 use crate::lone;
 use quorate_api::client;

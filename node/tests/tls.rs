@@ -1,5 +1,7 @@
-//! Three whole members with TLS on every port, in this process: they form a cluster, refuse
-//! strangers, and change every certificate and the authority itself under a writer.
+//! Tests three in-process members with TLS on every port.
+//!
+//! They form a cluster and reject untrusted callers. They also rotate every certificate and the CA
+//! while a client is writing.
 
 use quorate_api::admin::v1::{IdentityRequest, PortCertificate};
 use quorate_api::client::{self as api, Client, Options};
@@ -186,7 +188,7 @@ async fn three_members_over_tls_serve_and_refuse_strangers() {
         let read = one.read(async |channel| api::kv(channel).range(range()).await);
         assert_eq!(read.await.expect("the test has what it needs").count, 1);
     }
-    let stranger = TestCa::new("stranger");
+    let stranger = TestCa::new("untrusted");
     // It trusts the cluster, and the cluster does not trust it.
     let refused = put_key(
         &client(&endpoints, &caller(&[&stranger, &ca])),
@@ -233,10 +235,7 @@ async fn check_reports(cluster: &Cluster, tls: &ClientTls, old: &[String]) {
         let reports = cluster.certificates(slot, tls).await;
         assert_eq!(reports.len(), 3);
         for report in &reports {
-            assert!(
-                !old.contains(&report.serial),
-                "{report:?} is still in force"
-            );
+            assert!(!old.contains(&report.serial), "{report:?} is still in use");
         }
     }
 }

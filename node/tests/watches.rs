@@ -1,5 +1,6 @@
-//! Watches on the wire, and what only large values or many keys bring about. Faults are the
-//! simulator's, the details of answers those of `cargo xtask differential`.
+//! Tests watches over the network, including cases that need large values or many keys.
+//!
+//! The simulator covers faults, and `cargo xtask differential` covers the details of responses.
 
 use crate::lone::{Lone, next, until};
 use futures_util::future::join_all;
@@ -347,5 +348,5 @@ async fn a_browser_that_resumes_before_a_compaction_is_told_not_to_reconnect() {
     lone.http("POST /v3/kv/compaction HTTP/1.0", r#"{"revision":4}"#);
     let response = lone.http("GET /watch/a HTTP/1.0\r\nLast-Event-ID: 2", "");
     assert!(response.starts_with("HTTP/1.0 410"), "{response}");
-    assert!(response.contains("begins at revision 4"), "{response}");
+    assert!(response.contains("starts at revision 4"), "{response}");
 }

@@ -1,4 +1,4 @@
-//! What a member does on a connection beside answering: WebSockets, pings, spans.
+//! Tests connection-level features: WebSockets, pings and tracing spans.
 
 use crate::lone::{Lone, until};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! A lease that keeps itself alive, and a lock on top of one.
+//! A lease that is renewed automatically, and a lock that is built on it.
 
 use crate::service::{Claim, Client, Status, Terms};
 use bytes::Bytes;

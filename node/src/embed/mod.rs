@@ -1,4 +1,4 @@
-//! A replicated store inside your own program: no second process, no client library.
+//! Embeds a replicated store in your own process, without a separate server or a client library.
 //!
 //! ```
 //! use quorate_node::embed::Store;
@@ -16,9 +16,10 @@
 //! # }
 //! ```
 //!
-//! Reads are linearizable, and a write that returns is on the disks of a quorum. One that fails
-//! with [`Code::Unavailable`] may have happened: repeat it only behind a [`Compare`]. Calls need a
-//! tokio runtime with timers, and pass every permission. `node/examples` has two whole programs.
+//! Reads are linearizable, and a successful write is durable on a quorum of members. A write that
+//! fails with [`Code::Unavailable`] may have been applied, so retry it only if a [`Compare`] guards
+//! it. Calls need a tokio runtime with timers, and pass all permission checks. `node/examples` has
+//! two complete examples.
 
 mod lease;
 mod watcher;

@@ -1,4 +1,4 @@
-//! A watch that begins with what is there, and begins again when it has fallen too far behind.
+//! A watch that starts with the existing keys, and starts over if it falls too far behind.
 
 use crate::service::{
     Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse, WatchStream,

@@ -1,4 +1,4 @@
-//! From checked syntax to a [`NodeConfig`]: etcd's static flags.
+//! Builds a [`NodeConfig`] from etcd's static flags, after their syntax has been checked.
 
 use super::error::UsageError;
 use super::read::Raw;
@@ -19,13 +19,13 @@ pub(super) const NAME_BYTES_MAX: usize = 253;
 pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     let name = name(raw.text("name"), "name")?;
     if name.contains('/') && !raw.is_set("data-dir") {
-        return Err(raw.invalid("name", "cannot name a directory; give --data-dir"));
+        return Err(raw.invalid("name", "cannot be used as a directory name; set --data-dir"));
     }
     let client = raw.text("listen-client-urls");
     if raw.is_set("listen-client-urls") && !raw.is_set("advertise-client-urls") {
         return Err(UsageError::invalid(
-            "--advertise-client-urls is missing: with --listen-client-urls it must be given too, \
-             because clients may need another address than the one listened on"
+            "--advertise-client-urls is required with --listen-client-urls; set it to the URLs \
+             that clients use to reach this member"
                 .to_owned(),
         ));
     }
@@ -95,9 +95,9 @@ fn discovery(raw: &Raw) -> Result<Option<Discovery>, UsageError> {
         "" if name.is_empty() => return Ok(None),
         "" => "--discovery-srv-name needs --discovery-srv",
         _ if raw.is_set("initial-cluster") => {
-            "--discovery-srv and --initial-cluster exclude each other"
+            "--discovery-srv and --initial-cluster are mutually exclusive; remove one of them"
         }
-        _ if !is_host(domain) => "--discovery-srv takes a domain, such as example.org",
+        _ if !is_host(domain) => "--discovery-srv must be a domain name, such as example.org",
         _ => {
             refuse_if_managed(raw, "discovery-srv")?;
             let (domain, name) = (domain.to_owned(), name.to_owned());
@@ -122,15 +122,15 @@ fn comparing(raw: &Raw) -> Result<Comparing, UsageError> {
 fn managed(raw: &Raw) -> Result<Start, UsageError> {
     if raw.is_set("initial-cluster") {
         return Err(UsageError::invalid(
-            "--managed and --initial-cluster exclude each other: a managed node is told its \
-             cluster through the admin service"
+            "--managed and --initial-cluster are mutually exclusive: a managed node receives its \
+             membership through the admin service"
                 .to_owned(),
         ));
     }
     if raw.text("listen-admin").is_empty() {
         return Err(UsageError::invalid(
-            "--managed needs --listen-admin=host:port: without it nobody could tell the node what \
-             to join"
+            "--managed needs --listen-admin=host:port: a managed node bootstraps or joins a \
+             cluster only through the admin service"
                 .to_owned(),
         ));
     }
@@ -186,7 +186,7 @@ fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, U
     };
     if !initial_cluster.iter().any(|member| member.name == name) {
         return Err(UsageError::invalid(format!(
-            "--initial-cluster does not name this member: add {name}={}",
+            "--initial-cluster does not list this member: add {name}={}",
             advertised
                 .first()
                 .map_or("http://host:port", String::as_str)
@@ -199,7 +199,7 @@ fn static_start(raw: &Raw, name: &str, advertised: &[String]) -> Result<Start, U
         {
             return Err(UsageError::invalid(format!(
                 "--initial-advertise-peer-urls has {url}, which --initial-cluster does not list \
-                 for {name}; the two must agree"
+                 for {name}; use the same URLs in both flags"
             )));
         }
     }
@@ -216,7 +216,7 @@ fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
     for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
         let Some((member, url)) = pair.trim().split_once('=') else {
             return Err(UsageError::invalid(format!(
-                "--initial-cluster \"{pair}\" has no =; it is a list of name=http://host:port"
+                "--initial-cluster \"{pair}\" has no =; write each member as name=http://host:port"
             )));
         };
         let url = url.trim();
@@ -226,7 +226,7 @@ fn initial_cluster(text: &str) -> Result<Vec<InitialMember>, UsageError> {
             .any(|known: &InitialMember| known.peer_url == url);
         if duplicate {
             return Err(UsageError::invalid(format!(
-                "--initial-cluster names {url} twice; each URL belongs to one member"
+                "--initial-cluster lists {url} twice; each member needs a unique URL"
             )));
         }
         members.push(InitialMember {
@@ -241,7 +241,8 @@ pub(super) fn name(text: &str, flag: &str) -> Result<String, UsageError> {
     if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(['\0', ',', '=']) {
         let shown: String = text.chars().take(60).collect();
         return Err(UsageError::invalid(format!(
-            "--{flag} \"{shown}\": a name has 1 to {NAME_BYTES_MAX} bytes, and no comma or ="
+            "--{flag} \"{shown}\": a name must have 1 to {NAME_BYTES_MAX} bytes and must not \
+             contain a comma or ="
         )));
     }
     Ok(text.to_owned())
@@ -253,13 +254,13 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     config.election_ms = positive(raw, "election-timeout")?;
     if config.election_ms < config.heartbeat_ms.saturating_mul(5) {
         return Err(UsageError::invalid(format!(
-            "--election-timeout={} is shorter than five times --heartbeat-interval={}",
+            "--election-timeout={} must be at least five times --heartbeat-interval={}",
             config.election_ms, config.heartbeat_ms
         )));
     }
     if config.election_ms > ELECTION_MS_MAX {
         return Err(UsageError::invalid(format!(
-            "--election-timeout={} is longer than {ELECTION_MS_MAX} ms",
+            "--election-timeout={} exceeds the maximum of {ELECTION_MS_MAX} ms",
             config.election_ms
         )));
     }
@@ -272,7 +273,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     let request = raw.number("max-request-bytes")?;
     if !(1024..=REQUEST_BYTES_MAX as i64).contains(&request) {
         return Err(UsageError::invalid(format!(
-            "--max-request-bytes={request} is not between 1024 and {REQUEST_BYTES_MAX}"
+            "--max-request-bytes={request} must be between 1024 and {REQUEST_BYTES_MAX}"
         )));
     }
     config.max_request_bytes = request.unsigned_abs() as usize;
@@ -282,7 +283,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
         .ok()
         .filter(|cost| (4..=31).contains(cost))
         .ok_or_else(|| {
-            UsageError::invalid(format!("--bcrypt-cost={cost} is not between 4 and 31"))
+            UsageError::invalid(format!("--bcrypt-cost={cost} must be between 4 and 31"))
         })?;
     config.token_ttl_ms = positive(raw, "auth-token-ttl")?.saturating_mul(1000);
     // As in etcd, 0 means the default, and anything else at least 100 ms.
@@ -293,8 +294,7 @@ pub(super) fn with_limits(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfi
     let learners = positive(raw, "max-learners")?;
     if learners > LEARNERS_MAX {
         return Err(UsageError::invalid(format!(
-            "--max-learners={learners} is more than {LEARNERS_MAX}: every change of the membership \
-             writes down all members"
+            "--max-learners={learners} exceeds the maximum of {LEARNERS_MAX}"
         )));
     }
     config.max_learners = learners as usize;
@@ -316,7 +316,7 @@ fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, U
             .filter(|it| (1..=latest).contains(it));
         config.max_feature_level = Some(supported.ok_or_else(|| {
             UsageError::invalid(format!(
-                "--max-feature-level={level} is not between 1 and {latest}, the levels that this \
+                "--max-feature-level={level} must be between 1 and {latest}, the levels that this \
                  version supports"
             ))
         })?);
@@ -327,7 +327,8 @@ fn with_feature_level(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, U
 fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageError> {
     if raw.bool("await-auth")? && config.listen_admin.is_none() {
         return Err(UsageError::invalid(
-            "--await-auth needs --listen-admin=host:port: without it nobody could enable auth"
+            "--await-auth needs --listen-admin=host:port, because it waits for auth to be enabled \
+             through the admin service"
                 .to_owned(),
         ));
     }
@@ -349,7 +350,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.gateway = raw.bool("enable-grpc-gateway")?;
     if !config.gateway && raw.is_set("console") && raw.text("console") != "off" {
         return Err(UsageError::invalid(
-            "--console needs the JSON gateway; leave out --enable-grpc-gateway=false".to_owned(),
+            "--console needs the JSON gateway; remove --enable-grpc-gateway=false".to_owned(),
         ));
     }
     config.strict_reconfig_check = raw.bool("strict-reconfig-check")?;
@@ -372,7 +373,7 @@ pub(super) fn refuse_if_managed(raw: &Raw, flag: &str) -> Result<(), UsageError>
         return Ok(());
     }
     Err(UsageError::invalid(format!(
-        "--{flag} would take this node from whoever manages it; leave it out"
+        "--{flag} cannot be used with --managed; remove it"
     )))
 }
 

@@ -1,7 +1,7 @@
-//! Our own flags whose names other software uses for variables and configuration keys.
+//! Quorate flags whose names other software uses for variables and configuration keys.
 //!
-//! For example, Kubernetes sets `ETCD_PORT=tcp://…` in every pod beside a Service named `etcd`.
-//! etcd ignores these names, so they count only where the flag could work.
+//! For example, Kubernetes sets `ETCD_PORT=tcp://…` in every pod if the namespace has a Service
+//! named `etcd`. etcd ignores these names, so they take effect only where the flag could work.
 
 use super::read::{Raw, parse_bool};
 use super::{CalledAs, short};

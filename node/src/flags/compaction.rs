@@ -1,6 +1,7 @@
-//! The two flags of automatic compaction: together one value.
+//! Combines the two auto-compaction flags into one value.
 //!
-//! A retention means what its mode says: time, a bare number counting hours, or revisions.
+//! The mode determines the unit of the retention: a duration or a number of revisions. A duration
+//! without a unit means hours.
 
 use super::error::UsageError;
 use super::read::Raw;
@@ -21,12 +22,12 @@ pub(super) fn auto_compaction(raw: &Raw) -> Result<AutoCompaction, UsageError> {
     // As in etcd, empty stands for the default.
     let text = if text.is_empty() { "0" } else { text };
     if text.len() > TEXT_BYTES_MAX {
-        return refuse(text, format!("has more than {TEXT_BYTES_MAX} bytes"));
+        return refuse(text, format!("is longer than {TEXT_BYTES_MAX} bytes"));
     }
     if text.starts_with('-') {
         return refuse(
             text,
-            "is negative; write 0 to turn compaction off".to_owned(),
+            "is negative; use 0 to disable auto-compaction".to_owned(),
         );
     }
     match raw.text("auto-compaction-mode") {
@@ -44,20 +45,19 @@ fn periodic(text: &str) -> Result<AutoCompaction, UsageError> {
     match ms {
         Some(0) => Ok(AutoCompaction::Off),
         Some(ms) if ms < RETENTION_MS_MIN => {
-            refuse(text, "is too short; keep at least 1s".to_owned())
+            refuse(text, "is too short; the minimum is 1s".to_owned())
         }
         Some(ms) if ms > RETENTION_MS_MAX => refuse(
             text,
             format!(
-                "is too long; keep at most {RETENTION_HOURS_MAX}h, or write 0 to turn compaction \
-                 off"
+                "is too long; use at most {RETENTION_HOURS_MAX}h, or 0 to disable auto-compaction"
             ),
         ),
         Some(retention_ms) => Ok(AutoCompaction::Periodic { retention_ms }),
         None => refuse(
             text,
-            "is not a duration; write it as in 30m, 1h30m or 24h. A bare number counts hours, and 0 \
-             turns compaction off"
+            "is not a duration such as 30m, 1h30m or 24h. A number without a unit means hours, and \
+             0 disables auto-compaction"
                 .to_owned(),
         ),
     }
@@ -69,8 +69,8 @@ fn revision(text: &str) -> Result<AutoCompaction, UsageError> {
         Some(keep) => Ok(AutoCompaction::Revision { keep }),
         None => refuse(
             text,
-            "is not a number of revisions; with --auto-compaction-mode=revision write it as in \
-             10000. 0 turns compaction off"
+            "is not a number of revisions. With --auto-compaction-mode=revision, use a number such \
+             as 10000, or 0 to disable auto-compaction"
                 .to_owned(),
         ),
     }

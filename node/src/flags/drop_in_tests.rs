@@ -1,4 +1,5 @@
-//! What the settings of real installers mean. `cargo xtask compat startup` starts etcd with them.
+//! Tests the settings that real installers pass. `cargo xtask compat startup` starts etcd with
+//! them.
 
 use super::Request;
 use super::tests::request;

@@ -1,4 +1,4 @@
-//! Why a command line was refused.
+//! The error for a rejected command line.
 
 /// Why a command line was refused. The text names the input and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! etcd's `--config-file`, read as the flags that it stands for.
+//! Reads etcd's `--config-file` and converts its keys to flags.
 
 use super::CalledAs;
 use super::common_names::{COMMON_NAMES, set_where_possible};
@@ -49,7 +49,9 @@ fn parse(called_as: CalledAs, text: &str) -> Result<Raw, String> {
         match (flag, value) {
             (_, Value::Null) => {}
             (Some(flag), Value::Object(_)) if flag.name != "log-rotation-config-json" => {
-                return Err(format!("has keys below {key}; give it a single value"));
+                return Err(format!(
+                    "has nested keys under {key}; set it to a single value"
+                ));
             }
             (Some(flag), value) => {
                 let value = flag_value(flag, &value);

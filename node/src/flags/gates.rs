@@ -20,12 +20,12 @@ const GATES: &[(&str, Gate)] = &[
     ("CompactHashCheck", Flag("compact-hash-check-enabled")),
     ("LeaseCheckpoint", Moot("it is always on")),
     ("LeaseCheckpointPersist", Moot("it is always on")),
-    ("FastLeaseKeepAlive", Moot("keep-alives always ask a quorum")),
-    ("StopGRPCServiceOnDefrag", Moot("defragmenting blocks nothing")),
-    ("TxnModeWriteWithSharedBuffer", Moot("there is no such buffer")),
+    ("FastLeaseKeepAlive", Moot("keep-alives are always confirmed by a quorum")),
+    ("StopGRPCServiceOnDefrag", Moot("defragmentation does not block requests")),
+    ("TxnModeWriteWithSharedBuffer", Moot("Quorate has no such buffer")),
     ("SetMemberLocalAddr", Moot("the system chooses the source address of peer connections")),
     ("PriorityRequest", Moot("all requests have the same priority")),
-    ("AllBeta", Moot("no beta gate switches anything")),
+    ("AllBeta", Moot("no beta gate changes Quorate's behavior")),
     ("AllAlpha", AllAlpha),
 ];
 
@@ -39,10 +39,10 @@ pub(super) fn resolve(raw: &mut Raw) -> Result<(), UsageError> {
         let (name, value) = pair.split_once('=').unwrap_or_default();
         let (name, value) = (name.trim(), value.trim());
         if parse_bool(value).is_none() {
-            return refuse("is neither Name=true nor Name=false");
+            return refuse("must have the form Name=true or Name=false");
         }
         match GATES.iter().find(|(known, _)| *known == name) {
-            None => return refuse("names no gate of etcd 3.7; leave it out"),
+            None => return refuse("is not a feature gate of etcd 3.7; remove it"),
             Some((_, Flag(flag))) => raw.set(flag, value),
             Some((_, AllAlpha)) => {
                 raw.set("initial-corrupt-check", value);

@@ -1,4 +1,4 @@
-//! The text of `--help`, from the table.
+//! Generates the `--help` text from the flag table.
 
 use super::CalledAs;
 use super::table::{Flag, Mark, flags};

@@ -1,4 +1,4 @@
-//! The flags that take effect while a node runs, from the command line and from a file over it.
+//! The flags that can change at runtime. The settings file overrides the command line.
 
 use super::compaction::auto_compaction;
 use super::error::UsageError;
@@ -55,7 +55,7 @@ pub(super) fn log_level(raw: &Raw) -> Result<&'static str, UsageError> {
         // The two levels above error exist in etcd's logger only.
         "error" | "dpanic" | "panic" | "fatal" => Ok("error"),
         other => Err(UsageError::invalid(format!(
-            "--log-level \"{other}\" is none of debug, info, warn, error"
+            "--log-level \"{other}\" must be one of debug, info, warn, error"
         ))),
     }
 }
@@ -66,7 +66,7 @@ fn console(raw: &Raw) -> Result<Console, UsageError> {
         "read-only" => Ok(Console::ReadOnly),
         "on" => Ok(Console::On),
         other => Err(UsageError::invalid(format!(
-            "--console \"{other}\" is none of off, read-only, on"
+            "--console \"{other}\" must be one of off, read-only, on"
         ))),
     }
 }

@@ -1,8 +1,25 @@
-//! The command line and environment of a node: etcd's flags and `ETCD_*` variables, and a short
-//! form for trying it out by hand. Text in, [`NodeConfig`] out. Only `--config-file` is opened.
+//! Parses a node's command line and environment into a [`NodeConfig`].
 //!
-//! May assume nothing about its input. Must not know: sockets, disks, the member. Host names are
-//! resolved here, because a listener needs an address.
+//! It accepts etcd's flags and `ETCD_*` variables, and a short form for local experiments. Every
+//! flag is a row in `table`. Parsing has three stages:
+//!
+//! ```text
+//! arguments and ETCD_* variables, or --config-file
+//!     |  read, environment, file    check the syntax
+//!     v
+//! map from flag name to text
+//!     |  gates, tolerance           expand feature gates, replace unusable values
+//!     v
+//! adjusted map and warnings
+//!     |  build or short             validate the values and their combinations
+//!     v
+//! NodeConfig
+//! ```
+//!
+//! All input is untrusted. The only file that is opened is `--config-file`. Host names are resolved
+//! here, because a listener needs an address.
+//!
+//! Must not know: sockets, disks, the member.
 
 mod build;
 mod common_names;

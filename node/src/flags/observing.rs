@@ -1,4 +1,4 @@
-//! The flags of logs, metrics and traces.
+//! The flags for logs, metrics and traces.
 
 use super::error::UsageError;
 use super::read::Raw;
@@ -24,7 +24,7 @@ pub(super) fn configure(raw: &Raw, config: &mut NodeConfig) -> Result<(), UsageE
     }
     if !config.listen_metrics_tls.is_empty() && config.tls.client.is_none() {
         return Err(UsageError::invalid(format!(
-            "--{flag} with https:// needs --cert-file and --key-file; give them, or write http://"
+            "--{flag} with https:// needs --cert-file and --key-file; set both, or use http://"
         )));
     }
     let ms = |flag| raw.duration_ms(flag);
@@ -45,7 +45,7 @@ fn tracing(raw: &Raw) -> Result<Tracing, UsageError> {
     let rate = raw.number("distributed-tracing-sampling-rate")?;
     let Ok(per_million @ ..=1_000_000) = u32::try_from(rate) else {
         return Err(UsageError::invalid(format!(
-            "--distributed-tracing-sampling-rate={rate} is not between 0 and 1000000"
+            "--distributed-tracing-sampling-rate={rate} must be between 0 and 1000000"
         )));
     };
     Ok(Tracing {

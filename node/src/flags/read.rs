@@ -1,7 +1,7 @@
-//! Arguments and environment as a map from flag to text: syntax only, no meaning.
+//! Reads arguments into a map from flag name to text. It checks only their syntax.
 //!
-//! Follows Go's flag syntax, which etcd uses: one or two dashes, `--flag=value` or `--flag value`,
-//! a boolean without a value is true. An empty value stands for the default.
+//! The syntax is that of Go's flag package, which etcd uses: one or two dashes, and `--flag=value`
+//! or `--flag value`. A boolean flag without a value is true. An empty value means the default.
 
 use super::error::UsageError;
 use super::table::{Flag, Kind, Mark, flags, lookup};
@@ -149,7 +149,7 @@ fn read_argument<'a>(
 ) -> Result<(), UsageError> {
     if argument.len() > ARGUMENT_BYTES_MAX {
         return Err(UsageError::invalid(format!(
-            "an argument of {} bytes is longer than {ARGUMENT_BYTES_MAX}",
+            "an argument of {} bytes exceeds the limit of {ARGUMENT_BYTES_MAX}",
             argument.len()
         )));
     }
@@ -158,7 +158,8 @@ fn read_argument<'a>(
         .or_else(|| argument.strip_prefix('-'))
     else {
         return Err(UsageError::invalid(format!(
-            "\"{argument}\" is not a flag; flags start with --, and a value with spaces is quoted"
+            "\"{argument}\" is not a flag; start flags with --, and quote values that contain \
+             spaces"
         )));
     };
     let (name, value) = match body.split_once('=') {
@@ -201,7 +202,7 @@ fn find(name: &str) -> Result<&'static Flag, UsageError> {
             Some(near) => {
                 format!("flag --{shown} does not exist; did you mean --{near}? See --help")
             }
-            None => format!("flag --{shown} does not exist; see --help for those that do"),
+            None => format!("flag --{shown} does not exist; see --help for the list of flags"),
         })
     })
 }
@@ -242,8 +243,7 @@ pub(super) fn check_served(raw: &mut Raw) -> Result<(), UsageError> {
             Mark::NotServed | Mark::Removed if harmless => {}
             Mark::NotServed | Mark::Removed => {
                 return Err(UsageError::invalid(format!(
-                    "--{}={value} asks for something that this version does not do; \
-                     leave it out to start without it",
+                    "--{}={value} is not supported by this version; remove the flag",
                     flag.name
                 )));
             }

@@ -1,4 +1,5 @@
-//! Settings that somebody else will give to a managed node, checked before any node starts.
+//! Validates the settings for a managed node, so that the operator can reject them before any node
+//! starts.
 
 use super::error::UsageError;
 use super::{CalledAs, Request, parse};
@@ -27,7 +28,7 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
     for (name, value) in settings {
         if GIVEN_BY_THE_MANAGER.contains(&name.as_str()) {
             return Err(UsageError::invalid(format!(
-                "--{name} is given by whoever manages the node; leave it out"
+                "--{name} is reserved for the operator; remove it"
             )));
         }
         args.push(format!("--{name}={value}"));
@@ -36,7 +37,8 @@ pub fn check_settings(settings: &BTreeMap<String, String>) -> Result<Vec<String>
         Request::Run(_, log) => Ok(log.warnings),
         // `-h` has more spellings than the list above.
         Request::Print(_) => Err(UsageError::invalid(
-            "a setting asks for a text instead of a node; leave it out".to_owned(),
+            "a setting would print the help or the version instead of starting the node; remove it"
+                .to_owned(),
         )),
     }
 }
@@ -59,7 +61,7 @@ mod tests {
         let table = [
             (
                 &[("heartbeat-interval", "2000"), ("election-timeout", "1000")][..],
-                "--election-timeout=1000 is shorter than five times --heartbeat-interval=2000",
+                "--election-timeout=1000 must be at least five times --heartbeat-interval=2000",
             ),
             (
                 &[("hartbeat-interval", "50")],
@@ -69,9 +71,9 @@ mod tests {
                 &[("election-timeout", "soon")],
                 "--election-timeout \"soon\" is not a whole number",
             ),
-            (&[("log-format", "text")], "--log-format is given by"),
-            (&[("managed", "false")], "--managed is given by"),
-            (&[("h", "")], "asks for a text instead of a node"),
+            (&[("log-format", "text")], "--log-format is reserved for"),
+            (&[("managed", "false")], "--managed is reserved for"),
+            (&[("h", "")], "instead of starting the node"),
             (&[("-help", "")], "flag ---help does not exist"),
             (&[("a=b", "c")], "flag --a does not exist"),
         ];

@@ -1,9 +1,9 @@
-//! The short form: `--id node1 --port 8001 --peers localhost:8002,localhost:8003`, one line per
-//! terminal, in any order, and the nodes form one cluster.
+//! The short form: `--id node1 --port 8001 --peers localhost:8002,localhost:8003`. Nodes that are
+//! started this way, in any order, form one cluster.
 //!
-//! Each node knows the client ports of all; the peer port is always [`PEER_PORT_OFFSET`] higher.
-//! The set of peer URLs is thus the same on every node, and cluster and member IDs follow from it
-//! by etcd's rule, so that nothing has to be agreed on.
+//! Each node knows the client ports of all nodes, and a peer port is always [`PEER_PORT_OFFSET`]
+//! higher. Every node therefore computes the same set of peer URLs. The cluster ID and member IDs
+//! are derived from that set as in etcd, so the nodes need no coordination.
 
 use super::build::{name, with_limits};
 use super::error::UsageError;
@@ -49,18 +49,18 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
     }
     if let Some(flag) = contradicting_flag(raw) {
         return Err(UsageError::invalid(format!(
-            "--{flag} does not go with the short form (--id, --port, --peers); {EXAMPLE}"
+            "--{flag} cannot be combined with the short form (--id, --port, --peers); {EXAMPLE}"
         )));
     }
     let id = name(raw.text("id"), "id")?;
     if id.contains('/') {
-        return Err(raw.invalid("id", "cannot name a directory; leave out the slash"));
+        return Err(raw.invalid("id", "cannot be used as a directory name; remove the slash"));
     }
     let (port, peers) = (port(raw.text("port"))?, peers(raw)?);
     let host = match raw.text("host") {
         "" => own_host::derive(&id, port, &peers, &own_host::System).ok_or_else(|| {
             UsageError::invalid(format!(
-                "the name by which the other nodes reach this one cannot be derived. Add --host \
+                "cannot determine the host name that the other nodes use for this node. Add --host \
                  with the host that their --peers list for port {port}"
             ))
         })?,
@@ -141,7 +141,7 @@ fn nodes(own: &str, peers: &[(String, u16)]) -> Result<Vec<String>, UsageError> 
     }
     if nodes.len() > NODES_MAX {
         return Err(UsageError::invalid(format!(
-            "--peers names {} nodes with this one; at most {NODES_MAX} form a cluster",
+            "--peers lists {} nodes, including this one; the maximum is {NODES_MAX}",
             nodes.len()
         )));
     }

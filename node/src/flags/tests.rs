@@ -1,4 +1,4 @@
-//! Command lines as users type them, right and wrong.
+//! Tests valid and invalid command lines, as users type them.
 
 use super::{CalledAs, LogOutput, Request, parse};
 use crate::config::{AutoCompaction, InitialState, NodeConfig, Start};
@@ -143,22 +143,22 @@ fn wrong_flags_and_values_are_named_with_their_remedy() {
         (
             "--heartbeat-interval=3689348814741910324",
             1,
-            "is shorter than five times --heartbeat-interval",
+            "must be at least five times --heartbeat-interval",
         ),
         (
             "--managed --listen-admin=127.0.0.1:1 --max-learners=257",
             1,
-            "is more than 256",
+            "exceeds the maximum of 256",
         ),
-        ("--election-timeout 200", 1, "shorter than five times"),
-        ("--election-timeout 60000", 1, "longer than 50000 ms"),
+        ("--election-timeout 200", 1, "at least five times"),
+        ("--election-timeout 60000", 1, "maximum of 50000 ms"),
         ("--max-request-bytes 2mb", 1, "is not a size such as"),
         ("--await-auth", 1, "needs --listen-admin"),
-        ("--auto-tls", 1, "write https://"),
-        ("--proxy=on", 1, "this version does not do"),
-        ("--log-level loud", 1, "none of debug, info, warn, error"),
+        ("--auto-tls", 1, "use https://"),
+        ("--proxy=on", 1, "not supported by this version"),
+        ("--log-level loud", 1, "one of debug, info, warn, error"),
         ("--log-format xml", 1, "neither json nor console"),
-        ("--name a,b", 1, "a name has 1 to"),
+        ("--name a,b", 1, "a name must have 1 to"),
         (
             "--strict-reconfig-check=perhaps",
             1,
@@ -208,14 +208,14 @@ fn a_retention_counts_hours_time_or_revisions() {
 #[test]
 fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
     let retention = [
-        ("1.5", "write it as in 30m, 1h30m or 24h"),
+        ("1.5", "such as 30m, 1h30m or 24h"),
         ("1e9", "is not a duration"),
         ("soon", "is not a duration"),
-        ("-1", "is negative; write 0"),
-        ("-1h", "is negative; write 0"),
-        ("1ns", "is too short; keep at least 1s"),
+        ("-1", "is negative; use 0"),
+        ("-1h", "is negative; use 0"),
+        ("1ns", "is too short; the minimum is 1s"),
         ("999ms", "is too short"),
-        ("87600h1s", "is too long; keep at most 87600h"),
+        ("87600h1s", "is too long; use at most 87600h"),
         ("999999999h", "is too long"),
         ("999999999", "is too long"),
         ("99999999999999999999999", "is too long"),
@@ -231,7 +231,7 @@ fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
         "--auto-compaction-retention={}",
         "9".repeat(60_000)
     ));
-    assert!(long.message.contains("has more than 64 bytes"), "{long}");
+    assert!(long.message.contains("is longer than 64 bytes"), "{long}");
     assert!(long.message.len() < 200, "{long}");
     check_refusals(&[
         (
@@ -242,7 +242,7 @@ fn a_retention_that_means_nothing_is_refused_with_its_remedy() {
         (
             "--auto-compaction-mode revision --auto-compaction-retention x",
             1,
-            "\"x\" is not a number of revisions; with --auto-compaction-mode=revision write",
+            "\"x\" is not a number of revisions. With --auto-compaction-mode=revision, use",
         ),
         (
             "--auto-compaction-mode revision --auto-compaction-retention -5",
@@ -258,7 +258,7 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
         (
             "--listen-client-urls http://localhost:1",
             1,
-            "--advertise-client-urls is missing",
+            "--advertise-client-urls is required",
         ),
         (
             "--listen-peer-urls https://localhost:1",
@@ -269,7 +269,7 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
         (
             "--managed --listen-admin=127.0.0.1:1 --host-whitelist http://a:1",
             1,
-            "write it without scheme and port",
+            "omit the scheme and port",
         ),
         (
             "--listen-peer-urls http://localhost",
@@ -294,13 +294,13 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
         (
             "--initial-cluster a=http://localhost:2380",
             1,
-            "does not name this member",
+            "does not list this member",
         ),
         ("--initial-cluster default", 1, "has no ="),
         (
             "--initial-cluster default=http://localhost:1",
             1,
-            "the two must agree",
+            "use the same URLs in both flags",
         ),
         ("--initial-cluster-state old", 1, "neither new nor existing"),
         ("--managed", 1, "needs --listen-admin"),
@@ -314,7 +314,7 @@ fn wrong_addresses_and_members_are_named_with_their_remedy() {
         (
             "--id node1 --port 8001 --name x",
             1,
-            "--name does not go with the short form",
+            "--name cannot be combined with the short form",
         ),
     ]);
 }
@@ -372,7 +372,7 @@ fn health_and_metrics_have_a_port_without_tls_where_that_is_asked_for() {
         assert_eq!(config.listen_metrics, ["0.0.0.0:2382".parse().unwrap()]);
     }
     let error = refused("--name a --listen-metrics-urls https://0.0.0.0:2382");
-    assert!(error.message.contains("write http://"), "{error}");
+    assert!(error.message.contains("use http://"), "{error}");
 }
 
 #[test]
@@ -381,8 +381,8 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
     let lines = [
         ("--cert-file c --key-file k".to_owned(), "--listen-client-urls \"http://localhost:2379\" is plaintext"),
         (https.to_owned(), "needs --cert-file and --key-file"),
-        (format!("{https} --cert-file c"), "--cert-file without --key-file"),
-        (format!("{https} --key-file c"), "--key-file without --cert-file"),
+        (format!("{https} --cert-file c"), "--cert-file is set without --key-file"),
+        (format!("{https} --key-file c"), "--key-file is set without --cert-file"),
         (
             "--listen-client-urls https://127.0.0.1:1,http://127.0.0.1:0 --cert-file c --key-file k \
              --advertise-client-urls https://h:1"
@@ -390,8 +390,8 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
             "\"http://127.0.0.1:0\" is plaintext",
         ),
         (format!("{https} --cert-file c --key-file k --client-cert-auth"), "needs --trusted-ca-file"),
-        ("--trusted-ca-file ca".to_owned(), "--trusted-ca-file without --cert-file"),
-        ("--client-plaintext".to_owned(), "--client-plaintext without --cert-file"),
+        ("--trusted-ca-file ca".to_owned(), "--trusted-ca-file is set without --cert-file"),
+        ("--client-plaintext".to_owned(), "--client-plaintext is set without --cert-file"),
         (format!("{MANAGED} --peer-cert-file c --peer-key-file k --peer-trusted-ca-file ca"), "--listen-peer-urls \"http://localhost:2380\" is plaintext"),
         (
             "--peer-cert-file c --peer-key-file k --listen-peer-urls https://127.0.0.1:1".to_owned(),
@@ -399,8 +399,14 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
         ),
         (format!("{PEER_TLS} --initial-advertise-peer-urls http://h:2380"), "is plaintext, but"),
         (format!("{PEER_TLS} --listen-admin 127.0.0.1:1"), "--listen-admin would be plaintext"),
-        (format!("{PEER_TLS} --peer-cert-allowed-cn a --peer-cert-allowed-hostname b"), "exclude each other"),
-        ("--admin-cert-file c --admin-key-file k --admin-trusted-ca-file ca".to_owned(), "no --listen-admin"),
+        (
+            format!("{PEER_TLS} --peer-cert-allowed-cn a --peer-cert-allowed-hostname b"),
+            "mutually exclusive",
+        ),
+        (
+            "--admin-cert-file c --admin-key-file k --admin-trusted-ca-file ca".to_owned(),
+            "needs --listen-admin",
+        ),
         (
             "--listen-admin 127.0.0.1:1 --admin-cert-file c --admin-key-file k".to_owned(),
             "needs --admin-trusted-ca-file",
@@ -410,9 +416,12 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
         ("--cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA".to_owned(), "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
         (
             "--tls-min-version TLS1.3 --cipher-suites TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned(),
-            "no choice of suites",
+            "are not configurable",
         ),
-        ("--id node1 --port 8001 --cert-file c".to_owned(), "--cert-file does not go with the short form"),
+        (
+            "--id node1 --port 8001 --cert-file c".to_owned(),
+            "--cert-file cannot be combined with the short form",
+        ),
     ];
     for (line, text) in lines {
         let error = refused(&line);
@@ -466,7 +475,7 @@ fn members_compare_their_states_by_any_of_etcds_switches() {
 #[test]
 fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
     for (line, part) in [
-        ("--feature-gates=Fast=true", "names no gate"),
+        ("--feature-gates=Fast=true", "is not a feature gate"),
         ("--enable-log-rotation", "needs a file"),
         (
             r#"--enable-log-rotation --log-outputs=f --log-rotation-config-json={"maxsize":"x"}"#,
@@ -478,11 +487,11 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
         ),
         (
             "--discovery-srv=example.org --initial-cluster=default=http://localhost:2380",
-            "exclude each other",
+            "mutually exclusive",
         ),
         (
             "--managed --listen-admin=127.0.0.1:1 --wal-dir=w",
-            "whoever manages",
+            "cannot be used with --managed",
         ),
         (
             "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-client-cert-auth",
@@ -492,7 +501,7 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
             "--listen-peer-urls=https://127.0.0.1:1 --peer-auto-tls --peer-crl-file=f",
             "cannot verify",
         ),
-        ("--auth-token=jwt,sign-method=none", "choose EdDSA"),
+        ("--auth-token=jwt,sign-method=none", "use EdDSA"),
         ("--auth-token=jwt,sign-method=HS256,key", "priv-key="),
         ("--listen-peer-urls=unix://a", "only --listen-client-urls"),
         (
@@ -501,9 +510,9 @@ fn gates_tokens_and_sockets_that_cannot_be_served_are_refused() {
         ),
         (
             "--managed --listen-admin=127.0.0.1:1 --force-new-cluster",
-            "whoever manages",
+            "cannot be used with --managed",
         ),
-        ("--managed --config-file=f", "whoever manages"),
+        ("--managed --config-file=f", "cannot be used with --managed"),
         ("--config-file=/dev/zero", "longer than"),
     ] {
         assert!(

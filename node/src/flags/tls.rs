@@ -1,9 +1,10 @@
-//! The flags of TLS: etcd's for clients and peers, ours for the admin port.
+//! The TLS flags: etcd's flags for clients and peers, and Quorate's for the admin port.
 //!
-//! One rule above all: a port is never plaintext where TLS was asked for. The scheme of its URLs
-//! and its certificate files must say the same. Clients without TLS get in beside the others only
-//! where that is said: by `--client-plaintext`, or an `http://` beside an `https://`. etcd's one
-//! exception is [`drop_unused_peer_files`]. No file is opened here.
+//! The main invariant is that a port is never plaintext if TLS was requested for it. Its URL
+//! schemes and its certificate flags must agree. A member with client TLS also accepts plaintext
+//! clients only if that is explicit: with `--client-plaintext`, or with both an `http://` and an
+//! `https://` URL. The one exception comes from etcd: see [`drop_unused_peer_files`]. No file is
+//! opened here.
 
 use super::error::UsageError;
 use super::read::Raw;
@@ -99,8 +100,8 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     let admin = admin(raw, &common)?;
     if !raw.text("listen-admin").is_empty() && peer.is_some() && admin.is_none() {
         return refuse(
-            "--listen-admin would be plaintext, although --peer-cert-file asks for TLS between \
-             members; give --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
+            "--listen-admin would be plaintext, although --peer-cert-file enables TLS between \
+             members; set --admin-cert-file, --admin-key-file and --admin-trusted-ca-file"
                 .to_owned(),
         );
     }
@@ -125,8 +126,8 @@ pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
         raw.unset(flag);
     }
     raw.warnings.push(
-        "--listen-peer-urls is plaintext, so its certificate is not used, and anybody who reaches \
-         that port can act as a member; write https://"
+        "--listen-peer-urls is plaintext, so the peer certificate is not used, and any host that \
+         can reach the port can act as a member; use https://"
             .to_owned(),
     );
 }
@@ -178,8 +179,8 @@ pub(super) fn peer_urls_agree<'a>(
             (true, true) | (false, false) => {}
             (false, true) => {
                 return refuse(format!(
-                    "--{flag} \"{url}\" is plaintext, but --peer-cert-file asks for TLS between \
-                     members; write https://"
+                    "--{flag} \"{url}\" is plaintext, but --peer-cert-file enables TLS between \
+                     members; use https://"
                 ));
             }
             (true, false) => {
@@ -212,15 +213,15 @@ fn common(raw: &Raw) -> Result<Common, UsageError> {
     let names = raw.list("cipher-suites");
     if !names.is_empty() && version_min == Version::Tls13 {
         return refuse(
-            "--cipher-suites with --tls-min-version=TLS1.3: TLS 1.3 leaves no choice of suites; \
-             leave one of the two out"
+            "--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites \
+             are not configurable; remove one of the two flags"
                 .to_owned(),
         );
     }
     let suite = |name: &String| {
         cipher_suite(name).map_err(|known| {
             UsageError::invalid(format!(
-                "--cipher-suites \"{name}\" is not served; choose among {known}"
+                "--cipher-suites \"{name}\" is not supported; choose from {known}"
             ))
         })
     };
@@ -237,7 +238,8 @@ fn version(raw: &Raw, flag: &str, default: Version) -> Result<Version, UsageErro
         "TLS1.2" => Ok(Version::Tls12),
         "TLS1.3" => Ok(Version::Tls13),
         other => refuse(format!(
-            "--{flag} \"{other}\" is neither TLS1.2 nor TLS1.3; older versions are not safe"
+            "--{flag} \"{other}\" is neither TLS1.2 nor TLS1.3; older versions are insecure and \
+             not supported"
         )),
     }
 }
@@ -266,14 +268,15 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     ] {
         if asked && tls.trusted_ca_file.is_none() {
             return refuse(format!(
-                "--{flag} needs --trusted-ca-file: nobody else could say which certificates are \
-                 genuine"
+                "--{flag} needs --trusted-ca-file to verify client certificates"
             ));
         }
     }
     if auth && optional {
         return refuse(
-            "--client-cert-auth and --client-cert-optional exclude each other".to_owned(),
+            "--client-cert-auth and --client-cert-optional are mutually exclusive; remove one of \
+             them"
+                .to_owned(),
         );
     }
     // As in etcd, a trusted CA alone asks for certificates.
@@ -299,7 +302,8 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         let mut verifying = PEER.others.iter().chain(&PEER.crl);
         return match verifying.find(|flag| is_given(raw, flag)) {
             Some(flag) => refuse(format!(
-                "--{flag} with --peer-auto-tls: such members cannot verify each other"
+                "--{flag} cannot be combined with --peer-auto-tls: members with self-signed \
+                 certificates cannot verify each other"
             )),
             None => Ok(Some(tls)),
         };
@@ -307,8 +311,8 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     require_ca(&PEER, &tls)?;
     if matches!(tls.own, Own::SelfSigned { .. }) {
         return refuse(
-            "--peer-auto-tls with --peer-trusted-ca-file: no member would have a certificate of that \
-             authority; give --peer-cert-file and --peer-key-file"
+            "--peer-auto-tls cannot be combined with --peer-trusted-ca-file: that CA would reject \
+             the self-signed certificates; set --peer-cert-file and --peer-key-file"
                 .to_owned(),
         );
     }
@@ -321,7 +325,7 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         (None, None) => None,
         _ => {
             return refuse(
-                "--peer-client-cert-file and --peer-client-key-file go together; give both"
+                "--peer-client-cert-file and --peer-client-key-file must be set together"
                     .to_owned(),
             );
         }
@@ -333,7 +337,8 @@ fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
         (cn, names) if names.is_empty() => Allowed::CommonName(cn.to_owned()),
         _ => {
             return refuse(
-                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude each other"
+                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive; \
+                 remove one of them"
                     .to_owned(),
             );
         }
@@ -347,7 +352,7 @@ fn admin(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     };
     if raw.text("listen-admin").is_empty() {
         return refuse(
-            "--admin-cert-file is given, but no --listen-admin: there is no admin port to protect"
+            "--admin-cert-file needs --listen-admin; set it, or remove the admin TLS flags"
                 .to_owned(),
         );
     }
@@ -372,19 +377,19 @@ fn files(raw: &Raw, names: &Names, common: &Common) -> Result<Option<PortTls>, U
             },
             years => {
                 return refuse(format!(
-                    "--self-signed-cert-validity={years} is not 1 to 100"
+                    "--self-signed-cert-validity={years} must be between 1 and 100"
                 ));
             }
         },
-        (Some(_), None) => return refuse(format!("--{cert} without --{key}: give both")),
-        (None, Some(_)) => return refuse(format!("--{key} without --{cert}: give both")),
+        (Some(_), None) => return refuse(format!("--{cert} is set without --{key}; set both")),
+        (None, Some(_)) => return refuse(format!("--{key} is set without --{cert}; set both")),
         (None, None) => {
             let alone = std::iter::once(&ca).chain(&names.crl).chain(names.others);
             for flag in alone {
                 if is_given(raw, flag) {
                     return refuse(format!(
-                        "--{flag} without --{cert} and --{key}: the port would be plaintext; give \
-                         all of them, or none"
+                        "--{flag} is set without --{cert} and --{key}, so the port would be \
+                         plaintext; set all of them, or none"
                     ));
                 }
             }
@@ -421,8 +426,8 @@ fn schemes_agree(
             }
             (false, true) => {
                 return refuse(format!(
-                    "--{flag} \"{url}\" is plaintext, but --{cert} asks for TLS; write https://, \
-                     or leave --{cert} out"
+                    "--{flag} \"{url}\" is plaintext, but --{cert} enables TLS; use https://, or \
+                     remove --{cert}"
                 ));
             }
         }
@@ -433,8 +438,7 @@ fn schemes_agree(
 fn require_ca(names: &Names, tls: &PortTls) -> Result<(), UsageError> {
     if tls.trusted_ca_file.is_none() {
         return refuse(format!(
-            "--{} needs --{}: TLS on this port is mutual, and nobody else could say which callers \
-             are genuine",
+            "--{} needs --{}: this port uses mutual TLS, which requires a CA to verify callers",
             names.cert, names.ca
         ));
     }

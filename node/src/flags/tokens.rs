@@ -35,7 +35,8 @@ pub(super) fn tokens(text: &str) -> Result<Tokens, UsageError> {
             }
             _ => {
                 return Err(refused(format!(
-                    "{option:?} is none of sign-method=, priv-key=, pub-key=, ttl="
+                    "unknown option {option:?}; the options are sign-method=, priv-key=, pub-key= \
+                     and ttl="
                 )));
             }
         }

@@ -1,4 +1,4 @@
-//! URLs of listeners and members: checked text, and addresses to listen on.
+//! Validates listen URLs and member URLs, and converts listen URLs to socket addresses.
 
 use super::error::UsageError;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
@@ -18,7 +18,7 @@ pub(super) fn list(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
     }
     if urls.len() > URLS_MAX {
         return Err(UsageError::invalid(format!(
-            "--{flag} names {} URLs; at most {URLS_MAX} are allowed",
+            "--{flag} lists {} URLs; at most {URLS_MAX} are allowed",
             urls.len()
         )));
     }
@@ -58,7 +58,7 @@ pub(super) fn is_secure(url: &str) -> bool {
 fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageError> {
     let refuse = |why: &str| {
         Err(UsageError::invalid(format!(
-            "--{flag} \"{url}\": {why}; it has the form http://host:port or https://host:port"
+            "--{flag} \"{url}\": {why}; use the form http://host:port or https://host:port"
         )))
     };
     if url.len() > URL_BYTES_MAX {
@@ -69,7 +69,7 @@ fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageEr
         .or_else(|| url.strip_prefix("https://"));
     let Some(rest) = rest else {
         return if url.starts_with("unix") {
-            refuse("only --listen-client-urls and --advertise-client-urls take unix://PATH")
+            refuse("only --listen-client-urls and --advertise-client-urls accept unix://PATH")
         } else {
             refuse("the scheme is missing or unknown")
         };
@@ -87,7 +87,9 @@ fn host_and_port<'a>(flag: &str, url: &'a str) -> Result<(&'a str, u16), UsageEr
         return refuse("the host is missing");
     }
     if !is_host(host) {
-        return refuse("the host is neither a name nor an address (IPv6 in brackets)");
+        return refuse(
+            "the host is not a valid name or IP address (put IPv6 addresses in brackets)",
+        );
     }
     Ok((host, port))
 }
@@ -141,7 +143,7 @@ pub(super) fn listen_address(flag: &str, text: &str) -> Result<SocketAddr, Usage
         .and_then(|mut found| found.next())
         .ok_or_else(|| {
             UsageError::invalid(format!(
-                "--{flag} \"{text}\" is not host:port, for instance 0.0.0.0:2381"
+                "--{flag} \"{text}\" is not host:port, such as 0.0.0.0:2381"
             ))
         })
 }
@@ -156,7 +158,7 @@ pub(super) fn hosts(flag: &str, text: &str) -> Result<Vec<String>, UsageError> {
             return Ok(host.to_owned());
         }
         Err(UsageError::invalid(format!(
-            "--{flag} \"{host}\" is not a host name; write it without scheme and port, or * for \
+            "--{flag} \"{host}\" is not a host name; omit the scheme and port, or use * to accept \
              any name"
         )))
     };
@@ -183,8 +185,8 @@ pub(super) fn origins(flag: &str, text: &str) -> Result<Vec<String>, UsageError>
                 .to_owned());
         }
         Err(UsageError::invalid(format!(
-            "--{flag} \"{given}\" is not an origin; write https://host or https://host:port, or * \
-             for every page"
+            "--{flag} \"{given}\" is not an origin; use https://host, https://host:port, or * to \
+             allow all origins"
         )))
     };
     let all = text.split(',').map(str::trim);

@@ -1,4 +1,4 @@
-//! A log file that is set aside when it is full, under a name with the time in it.
+//! A log file that is rotated when it is full. The name of a rotated file contains a timestamp.
 
 use crate::flags::Rotation;
 use flate2::write::GzEncoder;
@@ -45,7 +45,7 @@ impl LogFile {
         self.tidying = Some(spawn("log-tidying", move || {
             earlier.into_iter().for_each(Thread::join);
             if let Err(error) = tidy(&path, &aside, rotation, now_ms) {
-                tracing::warn!(%error, "older log files cannot be compressed or deleted");
+                tracing::warn!(%error, "failed to compress or delete rotated log files");
             }
         })?);
         Ok(())

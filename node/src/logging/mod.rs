@@ -1,7 +1,9 @@
-//! Log lines: one JSON object a line as etcd prints them (`level`, `ts`, `caller`, `msg`, fields),
-//! or plain text for people.
+//! Log output, either as plain text or as one JSON object per line with etcd's fields (`level`,
+//! `ts`, `caller`, `msg` and the event's own fields).
 //!
-//! Installs a process-wide subscriber once, whose level may change; must not know what is logged.
+//! It installs the process-wide subscriber once. The log level can change at runtime.
+//!
+//! Must not know: what is logged.
 
 mod file;
 

@@ -1,4 +1,4 @@
-//! What every connection can reach: the service, the counters, the limits of the wire.
+//! The state that all connections share: the service, the metrics and the protocol limits.
 
 use crate::config::{NodeConfig, Tracing};
 use crate::server::conn::connection_limit::connections_max;

@@ -1,15 +1,22 @@
-//! The server: the service on the wire, and the only place that knows HTTP. It reads bytes, calls,
-//! and writes bytes.
+//! The network server. It decodes requests, calls `service`, and encodes the responses. No other
+//! module knows HTTP.
 //!
-//! A client port speaks gRPC (etcd's services, health, reflection) and plain HTTP; an admin port
-//! speaks `quorate.admin.v1`. Connections are spread over threads, each with a runtime of its own,
-//! and stay on theirs: a request crosses threads only on its way to the member and back. A monitor
-//! port, where one is asked for, serves health and metrics.
+//! ```text
+//! client port  --> conn --+--> grpc   etcd's services, health, reflection --+
+//!                         +--> http   gateway, key routes, probes, console -+
+//! admin port   --> conn -----> grpc   quorate.admin.v1 ---------------------+--> service
+//! monitor port --> conn -----> http   health and metrics (optional port) ---+
+//! ```
 //!
 //! `conn` accepts connections and receives requests. `grpc` and `http` turn them into calls.
-//! Must not know: what a request means; that is for `service`.
-//! Caveat: connections are handed out in turn, so a thread with few but busy ones may be the
-//! slowest; spreading streams instead would cost a hand-over per request.
+//!
+//! Client connections are distributed over threads, each with a separate runtime. A connection
+//! stays on its thread, so a request crosses threads only on its way to the member and back.
+//!
+//! Must not know: what a request means. That belongs in `service`.
+//!
+//! Caveat: connections are assigned round-robin, so a thread with a few busy connections can become
+//! the bottleneck. Distributing streams instead would cost a thread handoff per request.
 
 mod conn;
 mod context;
@@ -255,7 +262,7 @@ async fn accept(
     };
     let listener = match listener {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "the client port cannot be served"),
+        Err(error) => return tracing::error!(%error, "failed to serve the client port"),
     };
     let mut turns = workers.iter().cycle();
     let mut complained = None;
@@ -267,7 +274,7 @@ async fn accept(
         let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -279,9 +286,9 @@ async fn accept(
                 complained = Some(now);
                 tracing::warn!(
                     connections = context.config.connections_max,
-                    "a client was refused: all connections that this process may have wait for \
-                     an answer. Raise its limit of open files, or look for a client that opens \
-                     too many"
+                    "rejected a client connection: the connection limit is reached, and no \
+                     connection is idle. Raise the open file limit, or look for a client that \
+                     opens too many connections"
                 );
             }
             continue;

@@ -1,8 +1,9 @@
-//! What an operator asks of one node: to become a member, to stay one, and who the others are.
+//! The admin service, which the operator calls on one node to make it a member, keep it one, and
+//! read or change the membership.
 //!
-//! Answered in every phase and however busy the node is. Changes can be repeated: one that is
-//! refused because it has already happened has succeeded. Decides nothing about the membership
-//! itself.
+//! Calls are served in every phase, even when the node is overloaded. Changes are idempotent: a
+//! change that is rejected because it has already happened counts as a success. This module makes
+//! no membership decisions.
 
 use super::call::{Call, Service};
 use quorate_member::peer::MemberChange;

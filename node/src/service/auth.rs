@@ -1,5 +1,7 @@
-//! etcd's Auth service. Passwords are hashed and checked here, away from the threads that serve;
-//! neither they nor tokens reach the log.
+//! etcd's Auth service.
+//!
+//! Passwords are hashed and verified here, off the threads that serve requests. Neither passwords
+//! nor tokens are written to the log.
 
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
@@ -136,7 +138,11 @@ impl Call<'_> {
         };
         let matches = move || bcrypt::verify(password, &hash).unwrap_or(false);
         if !self.client.hashing(matches).await? {
-            tracing::warn!(user, from = %self.client.caller, "wrong password");
+            tracing::warn!(
+                user,
+                from = %self.client.caller,
+                "authentication failed: wrong password"
+            );
             return Err(errors::AUTHENTICATION_FAILED);
         }
         let service = &self.client.service;

@@ -1,4 +1,4 @@
-//! The service, a client of it, and one call: what the file of each API adds its methods to.
+//! The `Service`, `Client` and `Call` types. The module for each API adds its methods to them.
 
 use super::budget::Share;
 use super::errors::{self, Status};

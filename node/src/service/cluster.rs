@@ -1,4 +1,5 @@
-//! etcd's Cluster service, on the same core as the admin service but without compare-and-set.
+//! etcd's Cluster service. It shares its implementation with the admin service, but has no
+//! compare-and-set.
 
 use super::call::Call;
 use super::errors::Status;

@@ -1,5 +1,7 @@
-//! Users and roles as an operator declares them. The admin port vouches for the caller, who needs
-//! no user: it could add a member of its own just as well.
+//! Applies the users and roles that the operator declares.
+//!
+//! The caller needs no user, because the admin port has already admitted it. Any client of that
+//! port could add a member anyway.
 
 use super::call::Call;
 use super::errors::{Code, Status};
@@ -34,7 +36,11 @@ impl Call<'_> {
                 let text = format!("cannot {change}: {}", Status::from(error).message);
                 return Err(Status::new(Code::FailedPrecondition, text));
             }
-            tracing::info!(change = change.to_string(), by = %self.client.caller, "auth changed as declared");
+            tracing::info!(
+                change = change.to_string(),
+                by = %self.client.caller,
+                "applied a declared auth change"
+            );
         }
         Ok(changes.iter().map(ToString::to_string).collect())
     }

@@ -1,7 +1,8 @@
-//! etcd's Lock and Election services: a queue of keys under one prefix, of which the oldest holds.
+//! etcd's Lock and Election services.
 //!
-//! Made of the calls that any client has, and with the keys that etcd's client libraries use, so
-//! that both wait in one queue.
+//! Contenders queue as keys under one prefix, and the oldest key holds the lock. The implementation
+//! uses only ordinary client calls and the same keys as etcd's client libraries, so both kinds of
+//! contender share one queue.
 
 use super::call::Call;
 use super::errors::{Code, Status};

@@ -1,8 +1,9 @@
-//! etcd's error table: code and text of every refusal, byte for byte.
+//! etcd's error table, with the exact code and text of every error.
 //!
-//! Go clients turn the text back into a typed error and other clients use the code, so both are a
-//! contract. The golden test at the end holds the whole table.
-//! Must not know: how an answer travels.
+//! Go clients convert the text back into a typed error, and other clients use the code, so both are
+//! part of the API. The golden test at the end of this file covers the entire table.
+//!
+//! Must not know: how a response is transported.
 
 use quorate_kv as kv;
 use quorate_kv::auth::AuthError;
@@ -135,7 +136,7 @@ table! {
     NOT_LEADER = FailedPrecondition "etcdserver: not leader", "Only the leader does this.";
     NOT_SUPPORTED_FOR_LEARNER = FailedPrecondition "etcdserver: rpc not supported for learner", "A learner serves little.";
     BAD_LEADER_TRANSFEREE = FailedPrecondition "etcdserver: bad leader transferee", "The target cannot lead.";
-    NO_LEADER = Unavailable "etcdserver: no leader", "Nobody is known to lead.";
+    NO_LEADER = Unavailable "etcdserver: no leader", "No leader is known.";
     LEADER_CHANGED = Unavailable "etcdserver: leader changed", "An election came between.";
     STOPPED = Unavailable "etcdserver: server stopped", "Shutting down.";
     TIMEOUT = Unavailable "etcdserver: request timed out", "The server's deadline passed.";
@@ -170,7 +171,7 @@ table! {
 /// See `--await-auth`.
 pub const AWAITS_AUTH: Status = Status::fixed(
     Code::Unavailable,
-    "quorate: this cluster is new, and serves once its users are set up",
+    "quorate: this cluster is new and rejects requests until its users are set up",
 );
 
 /// A write has come through a console that is read-only.
@@ -182,13 +183,13 @@ pub const READ_ONLY: Status = Status::fixed(
 /// The state machine is unavailable because the member is starting or installing a snapshot.
 pub const STATE_NOT_OPEN: Status = Status::fixed(
     Code::Unavailable,
-    "quorate: this member is still opening its state",
+    "quorate: this member is still loading its data; try again, or use another endpoint",
 );
 
 /// The member has not created or joined its cluster yet, and will do so by its flags.
 pub const STILL_JOINING: Status = Status::fixed(
     Code::Unavailable,
-    "quorate: this member is still joining its cluster; its log shows what it waits for",
+    "quorate: this member is still joining its cluster; see its log for details",
 );
 
 /// The member has restarted and does not know the current revision yet.
@@ -221,7 +222,7 @@ impl From<kv::Error> for Status {
             kv::Error::NotLearner => NOT_LEARNER,
             kv::Error::AlreadyBootstrapped => Self::fixed(
                 Code::FailedPrecondition,
-                "quorate: the cluster is bootstrapped already",
+                "quorate: the cluster is already bootstrapped",
             ),
             kv::Error::TooManyKeys { .. } | kv::Error::AnswerTooLarge { .. } => {
                 Self::new(Code::InvalidArgument, format!("quorate: {error}"))
@@ -251,7 +252,7 @@ impl From<AuthError> for Status {
             AuthError::TooLarge => Self::new(
                 Code::InvalidArgument,
                 format!(
-                    "quorate: a user or role may take at most {} MiB: use prefixes instead of \
+                    "quorate: a user or role must not exceed {} MiB: use prefixes instead of \
                      single keys, or split the role",
                     kv::auth::ROW_BYTES_MAX >> 20
                 ),
@@ -303,7 +304,7 @@ impl From<AdminError> for Status {
             AdminError::TransferTimeout => TIMEOUT_TRANSFER,
             // etcd has no such refusals; the client may try again as with any unavailability.
             AdminError::ChangePending => {
-                Self::new(Code::Unavailable, format!("quorate: {error}, try again"))
+                Self::new(Code::Unavailable, format!("quorate: {error}; try again"))
             }
             AdminError::ConfigChanged { .. }
             | AdminError::AlreadyJoined { .. }

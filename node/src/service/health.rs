@@ -1,6 +1,7 @@
-//! Whether this member can be used: for probes, for load balancers and for whoever looks at it.
+//! Health checks of this member, for probes, load balancers and administrators.
 //!
-//! A node without a cluster is alive and never ready: it waits for the admin service.
+//! A node without a cluster is live but not ready, because it is waiting for a call to the admin
+//! service.
 
 use super::call::Service;
 use quorate_base::env::within;

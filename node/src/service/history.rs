@@ -1,4 +1,4 @@
-//! Quorate's History service: when revisions were made, and by whom.
+//! Quorate's History service, which reports the time and author of revisions.
 
 use super::call::Call;
 use super::errors::{self, Status};

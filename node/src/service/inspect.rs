@@ -1,6 +1,6 @@
-//! Quorate's Inspect service: what people ask of a store, through the console or the command line.
+//! Quorate's Inspect service, which the console and the CLI use to browse a store.
 //!
-//! Any user may ask, and is shown what it may read.
+//! Any user can call it, and sees only what that user is allowed to read.
 
 use super::call::{Briefing, Call, Client, Service, Terms};
 use super::errors::{Code, Status};
@@ -187,7 +187,8 @@ impl Service {
     /// Keeps what an operator says, for people to read.
     pub fn brief(&self, status: &str) -> Result<(), Status> {
         if status.len() > BRIEFING_BYTES_MAX {
-            let text = format!("quorate: the status has more than {BRIEFING_BYTES_MAX} bytes");
+            let text =
+                format!("quorate: the status exceeds the limit of {BRIEFING_BYTES_MAX} bytes");
             return Err(Status::new(Code::InvalidArgument, text));
         }
         let (status, at_ms) = (status.into(), self.now_ms());

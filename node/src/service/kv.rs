@@ -1,7 +1,8 @@
-//! etcd's KV service: check, read or propose, answer.
+//! etcd's KV service. It validates a request, then reads or proposes it, and returns the response.
 //!
-//! Order of the checks, because clients see the first failure only: those of every call, then
-//! quota, fields, and whatever the member or the state machine refuses.
+//! Clients see only the first failure, so the order of the checks matters. The checks that all
+//! calls share come first, then the quota, then the request's fields, and finally the checks of the
+//! member and the state machine.
 
 use super::budget::{Held, SMALL_BYTES};
 use super::call::{Call, Client, Service};
@@ -399,6 +400,6 @@ fn count_ops(service: &Service, txn: &Txn) {
 pub(super) fn mismatch(got: &impl std::fmt::Debug) -> Status {
     Status::new(
         Code::Internal,
-        format!("quorate: unexpected answer of the state machine: {got:?}"),
+        format!("quorate: unexpected response from the state machine: {got:?}"),
     )
 }

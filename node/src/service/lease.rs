@@ -1,4 +1,4 @@
-//! etcd's Lease service. Any member answers; `member/core/leases.rs` keeps the time.
+//! etcd's Lease service. Any member serves it. `node/member/src/core/leases.rs` tracks expiry.
 
 use super::call::Call;
 use super::errors::{self, Status};

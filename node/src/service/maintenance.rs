@@ -35,13 +35,13 @@ pub struct Stored {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Shortage {
     #[error(
-        "quorate: the history takes {in_use_bytes} of {quota_bytes} bytes, its quota: delete keys and \
-         compact, or raise the quota"
+        "quorate: the database uses {in_use_bytes} bytes of its {quota_bytes}-byte quota: delete \
+         keys and compact, or raise the quota"
     )]
     Quota { in_use_bytes: u64, quota_bytes: u64 },
     #[error(
-        "quorate: {free_bytes} of {total_bytes} bytes are free on the disk, which are kept for deletions \
-         and compaction: make room on it, or use a larger one"
+        "quorate: only {free_bytes} of {total_bytes} bytes are free on the disk, and they are \
+         reserved for deletes and compaction: free up disk space, or use a larger disk"
     )]
     Disk { free_bytes: u64, total_bytes: u64 },
 }

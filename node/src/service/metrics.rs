@@ -1,4 +1,4 @@
-//! The gauges that are a picture of the state.
+//! The gauges that report the current state.
 
 use super::call::Service;
 use super::maintenance::Standing;

@@ -1,14 +1,24 @@
-//! etcd's semantics without a wire: what a call means, who may make it, and what it is told.
+//! etcd's API semantics, independent of the protocol: what a call does, who may make it, and what
+//! it returns.
 //!
-//! gRPC, plain HTTP and programs that embed a node make the same calls. So the order of the checks,
-//! permission, validation, quota, admission, deadlines and counting are here, once, and every call
-//! knows its caller. Calls speak the plain values of `kv` and `member`, which the state machine and
-//! the core need anyway: etcd's messages are turned into them at the edge, and there is no third
-//! shape of a request.
+//! gRPC, HTTP and applications that embed a node all make the same calls. Permissions, validation,
+//! quota, admission, deadlines, metrics and the order of the checks are therefore implemented once,
+//! here. Three types carry a request:
 //!
-//! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
-//! `history`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
-//! Must not know: messages, frames, HTTP, Raft, disks, and no time but that of `env::Clock`.
+//! ```text
+//! Service        one per node: the member, its settings and its limits
+//!   Client       one per connection: the caller, its credentials and its memory budget
+//!     Call       one request of that caller, with its options
+//! ```
+//!
+//! Calls use the plain values of `kv` and `member`, which the state machine and the core need
+//! anyway. The server converts etcd's messages to these values, so a request has no third
+//! representation.
+//!
+//! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`, `history`,
+//! `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//!
+//! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
 mod admin;
 mod auth;

@@ -1,6 +1,6 @@
-//! Which requests are let in: as many as this member can hold, and no more.
+//! Admission control. It admits only as many requests as this member can hold in memory.
 //!
-//! Must not know: what a request asks.
+//! Must not know: what a request does.
 
 use super::budget::{Budget, SMALL_BYTES};
 use super::call::Config;

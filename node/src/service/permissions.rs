@@ -1,4 +1,4 @@
-//! Who is let in: what a caller may do is decided here, before anything is read or proposed.
+//! Authorization. A caller's permissions are checked here, before anything is read or proposed.
 
 use super::call::{ApiVersion, Call, Client};
 use super::errors;

@@ -1,4 +1,5 @@
-//! etcd's `RangeStream`: one range at one revision, in pages that grow to the size of a request.
+//! etcd's `RangeStream`. It returns one range at one revision, in pages that grow up to the maximum
+//! request size.
 
 use super::call::Call;
 use super::errors::{Code, Status};

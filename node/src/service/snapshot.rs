@@ -1,5 +1,7 @@
-//! etcd's `Maintenance.Snapshot`: the state of this member as a file, at the pace of its client.
-//! While the cluster is written it rests most of the time: a backup can wait, and a write cannot.
+//! etcd's `Maintenance.Snapshot`. It streams this member's state as a file, at the client's pace.
+//!
+//! While the cluster receives writes, the stream pauses most of the time, because write latency
+//! matters more than backup speed.
 
 use super::call::{Call, Client};
 use super::errors::{self, Status};

@@ -1,4 +1,4 @@
-//! How long each kind of request takes, and a record of those that were slow, with their phases.
+//! Measures the latency of each kind of request, and records slow requests with their phases.
 
 use super::call::Client;
 use super::errors::Status;
@@ -149,7 +149,7 @@ impl<'a> Stopwatch<'a> {
             .is_ok()
         {
             // The first words are those that tools for etcd look for.
-            tracing::warn!(kind, seconds, %caller, "request stats: a request took long");
+            tracing::warn!(kind, seconds, %caller, "request stats: slow request");
         }
     }
 }

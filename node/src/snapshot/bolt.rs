@@ -1,6 +1,8 @@
-//! Reads the buckets of a bbolt file, etcd's database: a B+tree of pages, little-endian.
+//! Reads the buckets of a bbolt file, which is etcd's database: a B+tree of little-endian pages.
 //!
-//! May assume nothing about the file. Must not know: what etcd keeps there.
+//! The file is untrusted.
+//!
+//! Must not know: what etcd stores in the buckets.
 
 use super::error::Error;
 use bytes::Bytes;
@@ -17,7 +19,7 @@ const LEAF: u32 = 2;
 const DEPTH_MAX: usize = 64;
 /// With its overflow: a few of the largest values.
 const PAGE_BYTES_MAX: u64 = 128 << 20;
-const BAD_PAGE: Error = Error::Damaged("a page of the database makes no sense");
+const BAD_PAGE: Error = Error::Damaged("a database page is malformed");
 
 type Visit<'a> = &'a mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>;
 

@@ -11,30 +11,31 @@ use std::path::PathBuf;
 pub enum Error {
     /// A checksum is required, but the file does not end with one.
     #[error(
-        "it has no checksum at its end: it was cut off, or is no snapshot. For a database that was \
-         copied out of etcd's data directory, give --skip-hash-check"
+        "it has no checksum at its end, so it is truncated or is not a snapshot. For a database \
+         that was copied from etcd's data directory, use --skip-hash-check"
     )]
     NoChecksum,
     /// The file is neither a Quorate snapshot nor an etcd database.
-    #[error("it is a snapshot neither of Quorate nor of etcd")]
+    #[error("it is not a Quorate or etcd snapshot")]
     Unknown,
     /// The checksum does not match or the content is malformed. The text gives the detail.
     #[error("it is damaged ({0}): use another copy, or an older snapshot")]
     Damaged(&'static str),
     /// The member is not configured to bootstrap a new cluster, which a restore requires.
-    #[error("a snapshot is restored to a new cluster: name its initial members")]
+    #[error("a restore creates a new cluster: specify its initial members")]
     NoNewCluster,
     /// A restore to several members has an empty cluster token or the default, `etcd-cluster`.
     #[error(
-        "give all members the same --initial-cluster-token, one that was never used, such as the \
-         date and time: only that keeps a member of an earlier restore of this file out"
+        "set --initial-cluster-token to the same new value on all members, such as the current \
+         date and time. A unique token prevents members of an earlier restore of this file from \
+         joining"
     )]
     NoToken,
     /// The data directory path exists and is not an empty, readable directory.
-    #[error("{0:?} is there and is no empty directory: move it away, or choose another --data-dir")]
+    #[error("{0:?} exists and is not an empty directory: move it, or choose another --data-dir")]
     Occupied(PathBuf),
     /// The restored data could not be renamed to the data directory path.
-    #[error("{0:?} cannot be replaced: {1}. If it is a mount point, name a directory within it")]
+    #[error("{0:?} cannot be replaced: {1}. If it is a mount point, use a subdirectory of it")]
     Rename(PathBuf, io::Error),
     /// An I/O operation failed, such as reading the snapshot or creating a directory.
     #[error(transparent)]

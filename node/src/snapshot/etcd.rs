@@ -1,4 +1,4 @@
-//! What etcd keeps in its database: every version of every key, leases, users and roles.
+//! Reads the contents of an etcd database: every version of every key, leases, users and roles.
 
 use super::bolt::Database;
 use super::error::Error;
@@ -9,7 +9,7 @@ use quorate_kv::auth::{AuthStatus, Permission, ROOT, User, merged};
 use quorate_kv::{Imported, Interval, KeyValue, LeaseId, Revision};
 use std::fs::File;
 
-const BAD_ROW: Error = Error::Damaged("a row of the database makes no sense");
+const BAD_ROW: Error = Error::Damaged("a database record is malformed");
 /// Leaves every counter room to grow.
 const NUMBER_MAX: u64 = 1 << 62;
 

@@ -1,7 +1,7 @@
-//! Snapshot files, ours and etcd's: what is in one, and a data directory made of it.
+//! Inspects Quorate and etcd snapshot files, and restores them to a data directory.
 //!
-//! Works on files while no member runs. A directory is made under another name and gets its own
-//! when it is whole, so that no member ever starts from half of one.
+//! It works offline, on files only. A restore builds the directory under a temporary name and
+//! renames it when it is complete, so a member never starts from a partial restore.
 
 mod bolt;
 mod error;
@@ -161,7 +161,7 @@ impl Snapshot {
         let made = scratch.path().join("data");
         let wal = crate::data_dir::separate_wal_dir(member);
         if let Some(inside) = wal.as_ref().filter(|dir| dir.starts_with(&target)) {
-            let why = format!("--wal-dir {inside:?} is inside the data directory; leave it out");
+            let why = format!("--wal-dir {inside:?} is inside the data directory; remove the flag");
             return Err(io::Error::other(why).into());
         }
         let wal = wal.map(WalScratch::new).transpose()?;

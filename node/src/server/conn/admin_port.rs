@@ -1,8 +1,9 @@
-//! The connections of the admin port, whose service a library serves.
+//! Accepts connections on the admin port and passes them to tonic, which serves the admin service.
 //!
-//! Their number is bounded as that of clients is: whoever has been silent longest gives way. The
-//! library knows nothing of that, so a connection that is to leave looks to it as if the caller had
-//! closed it.
+//! The number of connections is limited, as on the client port: the connection that has been idle
+//! longest is evicted. tonic does not know about eviction, so an evicted connection appears to it
+//! as closed by the client.
+//!
 //! Must not know: what the service does.
 
 use super::connection_limit::{ConnectionLimit, Permit};
@@ -33,7 +34,7 @@ pub async fn serve(
 ) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "the admin port cannot be served"),
+        Err(error) => return tracing::error!(%error, "failed to serve the admin port"),
     };
     let (ready, accepted) = mpsc::channel(CONNECTIONS_MAX);
     let accepting = accept(&context, listener, ready, &shutdown);
@@ -43,7 +44,7 @@ pub async fn serve(
         .serve_with_incoming_shutdown(ReceiverStream::new(accepted), shutdown.cancelled());
     let ((), served) = tokio::join!(accepting, serving);
     if let Err(error) = served {
-        tracing::error!(%error, "the admin service ended");
+        tracing::error!(%error, "the admin service stopped with an error");
     }
 }
 
@@ -65,7 +66,7 @@ async fn accept(
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
+                    tracing::warn!(%error, "failed to accept a connection");
                     tokio::time::sleep(crate::server::ACCEPT_PAUSE).await;
                 }
             },

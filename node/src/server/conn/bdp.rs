@@ -1,9 +1,13 @@
-//! Holds back the answer to the ping with which Go's gRPC clients measure the bandwidth.
+//! Delays the response to the ping that Go gRPC clients use to estimate the bandwidth-delay product
+//! (BDP).
 //!
-//! Such a client pings whenever data arrives and no ping of its own is open, so each small answer
-//! would cost both sides another wake-up, read and write. It learns something only when much is
-//! sent, and then it is answered. It never waits for this ping, and all others pass at once.
-//! May assume: what is written is the frames of our own HTTP/2 driver, which flushes between them.
+//! Such a client sends a ping whenever it receives data and has no ping outstanding. Each small
+//! response would therefore cost both sides an extra wake-up, read and write. The estimate changes
+//! only when a lot of data is sent, so the ping is acknowledged then. The client never waits for
+//! this ping. All other pings are acknowledged immediately.
+//!
+//! May assume: the written bytes are the frames of our own HTTP/2 driver, which flushes between
+//! them.
 
 use std::io;
 use std::pin::Pin;

@@ -1,8 +1,8 @@
-//! The part of a request body that has arrived.
+//! Buffers the part of a request body that has arrived.
 //!
-//! It is copied, because a small piece would keep the whole buffer that it was read into. Long
-//! bodies use blocks of one size, which the allocator can reuse. A buffer that doubles would leave
-//! as much memory behind as it holds.
+//! The data is copied, because a small slice would keep its entire read buffer alive. Long bodies
+//! use fixed-size blocks, which the allocator can reuse. A buffer that grows by doubling would
+//! leave as much freed memory behind as it holds.
 
 use bytes::Bytes;
 

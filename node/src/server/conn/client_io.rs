@@ -1,10 +1,12 @@
-//! The byte stream of a client as the HTTP drivers see it: what was read to find out the protocol
-//! is read again, and small writes leave together.
+//! Wraps a client's byte stream for the HTTP drivers. It replays the bytes that were read for
+//! protocol detection, and coalesces small writes.
 //!
-//! An HTTP/2 driver that may write several slices at once sends every answer above 256 bytes by a
-//! system call of its own; given a plain buffer it copies up to a kilobyte and lets many answers
-//! share one. What it still writes in pieces (the head of a larger frame, its rest) is put together
-//! here. Must not know: HTTP.
+//! With vectored writes, the HTTP/2 driver sends every response above 256 bytes in a separate
+//! system call. With a plain buffer, it copies up to a kilobyte, so many responses share one call.
+//! This module joins the pieces that the driver still writes separately: the header and the payload
+//! of a larger frame.
+//!
+//! Must not know: HTTP.
 
 use crate::service::budget::Transfer;
 use bytes::{Buf, Bytes};

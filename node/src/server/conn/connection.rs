@@ -1,8 +1,10 @@
-//! One client connection: finds out which HTTP it speaks and drives all its requests.
+//! Serves one client connection: detects its HTTP version and drives all its requests.
 //!
-//! All streams of an HTTP/2 connection live in the task of the connection: answers that become
-//! ready together leave in one write, and a batch of them costs one wake-up.
-//! May assume: the stream is connected and, once there is TLS, decrypted: any byte stream will do.
+//! All streams of an HTTP/2 connection run in the connection's task. Responses that become ready
+//! together therefore share one write and one wake-up.
+//!
+//! May assume: the stream is connected and, with TLS, already decrypted. Any byte stream works.
+//!
 //! Must not know: what a request means.
 
 use super::bdp::LazyPongs;

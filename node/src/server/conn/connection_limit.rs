@@ -1,9 +1,10 @@
-//! Which client connections are open, and which of them gives way when there is no room for
-//! another.
+//! Limits the number of client connections, and chooses which to evict when the limit is reached.
 //!
-//! etcd's clients hold idle connections for days and expect them to live, so none is closed for
-//! being idle, but for standing in the way: first those that never asked anything although they had
-//! time to, then those that asked longest ago. Whoever waits for an answer stays.
+//! etcd clients keep idle connections open for days, so there is no idle timeout. A connection is
+//! closed only to admit a new one. Connections that have had time to send a request and never did
+//! are evicted first, then those whose last request is oldest. A connection that is waiting for a
+//! response is never evicted.
+//!
 //! Must not know: what a connection carries.
 
 use parking_lot::Mutex;

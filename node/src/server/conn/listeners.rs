@@ -1,4 +1,4 @@
-//! The ports of the server, all opened before any is served.
+//! Opens all of the server's ports before any of them is served.
 
 use super::connection::Surface;
 use super::socket::SocketFile;
@@ -12,8 +12,8 @@ use tokio_util::either::Either;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error(
-        "cannot listen on {address} for {purpose}: {source}. Choose a free address, or stop what \
-         holds it"
+        "cannot listen on {address} for {purpose}: {source}. Choose a free address, or stop the \
+         process that uses this one"
     )]
     Listen {
         address: String,
@@ -84,7 +84,7 @@ impl Listeners {
             all.client_addrs.push(bound);
         }
         for address in &config.listen_http {
-            let (listener, _) = open(address, "clients of plain HTTP")?;
+            let (listener, _) = open(address, "HTTP clients")?;
             all.clients
                 .push(port(Either::Left(listener), Surface::Http, true));
         }

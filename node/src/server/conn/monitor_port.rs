@@ -1,7 +1,9 @@
-//! The monitor port: health and metrics, and nothing else.
+//! The monitor port (`--listen-metrics-urls`), which serves only health and metrics.
 //!
-//! A kubelet cannot show a certificate, and one that expired must not make a member look dead. So
-//! this port needs no TLS, and in exchange has no way to a key: what it serves is named here.
+//! The kubelet cannot present a certificate, and an expired certificate must not make a member look
+//! dead. This port therefore does not require TLS. In return it gives no access to keys: all its
+//! routes are listed in this file.
+//!
 //! Must not know: gRPC, keys.
 
 use super::connection::{Connection, Surface, http1_with};
@@ -28,7 +30,7 @@ pub async fn serve(
 ) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "the monitor port cannot be served"),
+        Err(error) => return tracing::error!(%error, "failed to serve the metrics port"),
     };
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -49,7 +51,7 @@ pub async fn serve(
                 });
             }
             Some((_, Err(error))) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(crate::server::ACCEPT_PAUSE).await;
             }
             None => return,
@@ -80,9 +82,9 @@ async fn answer(
         return routes::answer(connection, head, Either::Left(body)).await;
     }
     Problem::missing(
-        format!("there is nothing at {path} on this port"),
-        "Known paths: /health, /livez, /readyz, /version, /metrics. Everything else is on the \
-         client port.",
+        format!("path {path} not found on this port"),
+        "Known paths: /health, /livez, /readyz, /version, /metrics. Use the client port for all \
+         other requests.",
     )
     .into_response()
     .map(Payload::Whole)

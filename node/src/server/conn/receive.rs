@@ -1,6 +1,7 @@
-//! A request as it arrives: counted from its first byte on, and not awaited for ever.
+//! Receives a request body. Its memory is accounted for from the first byte, and the wait for it is
+//! bounded.
 //!
-//! Must not know: what is in a request.
+//! Must not know: what a request contains.
 
 use super::blocks::Blocks;
 use super::connection::Connection;

@@ -1,9 +1,11 @@
-//! TLS in front of a connection: the handshake, its bounds, and callers without TLS, who hear why
-//! they are refused or are let through.
+//! Performs the TLS handshake of a connection, within limits. A plaintext client is either let
+//! through or told why it is rejected.
 //!
-//! Runs in the task of the connection, never in that of the listener. A caller that says nothing
-//! costs a socket for some seconds; one that has begun to speak also holds one of a bounded number
-//! of handshakes. Must not know: what is served on the connection.
+//! The handshake runs in the connection's task, never in the listener's. A client that sends
+//! nothing holds a socket for a few seconds. A client that has started to send also holds one of a
+//! limited number of handshake permits.
+//!
+//! Must not know: what is served on the connection.
 
 use super::socket::Socket;
 use quorate_api::tls::reason::explain_io;
@@ -68,7 +70,7 @@ pub async fn handshake<S: Socket>(
         Ok(shaken) => shaken,
         Err(_) => Err(Some(HandshakeFailure::new(
             Reason::Timeout,
-            "the caller did not finish the handshake in time",
+            "the client did not finish the handshake in time",
         ))),
     };
     match shaken {
@@ -106,7 +108,7 @@ async fn shake<S: Socket>(
         close_gracefully(stream).await;
         return Err(Some(HandshakeFailure::new(
             Reason::Plaintext,
-            "the caller speaks plain HTTP to a port with TLS; it should use https://",
+            "the client sent plain HTTP to a TLS port; configure it to use https://",
         )));
     }
     let acceptor = TlsAcceptor::from(port.server());

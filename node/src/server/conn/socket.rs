@@ -1,4 +1,4 @@
-//! A client's socket, TCP or unix, and the file of a unix socket.
+//! A client's TCP or Unix socket, and the file of a Unix socket.
 
 use rustix::net::{RecvFlags, recv};
 use std::io;

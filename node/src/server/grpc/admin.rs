@@ -1,6 +1,7 @@
-//! `quorate.admin.v1`: what an operator asks of one node, from and to its messages.
+//! Converts the calls of `quorate.admin.v1`, which the operator sends to one node, from and to
+//! their messages.
 //!
-//! Must not know: sockets, what a change of the membership takes.
+//! Must not know: sockets, how a membership change works.
 
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
@@ -82,7 +83,7 @@ impl Admin for AdminService {
         if join.seeds.is_empty() {
             return Err(invalid(
                 "seeds is empty",
-                "name the peer URL of at least one member",
+                "specify the peer URL of at least one member",
             ));
         }
         let already = call(&request).join(join).await.map_err(failed)?;
@@ -197,7 +198,10 @@ fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {
         roles: (asked.roles).map(|roles| roles.all.into_iter().map(role).collect()),
     };
     if declared.users.iter().any(|users| users.contains_key(ROOT)) {
-        return Err(invalid("users names root", "give root_password instead"));
+        return Err(invalid(
+            "users must not include root",
+            "set root_password instead",
+        ));
     }
     Ok(declared)
 }
@@ -235,18 +239,18 @@ fn refused(error: AdminError) -> Result<pb::Refused, tonic::Status> {
         AdminError::LearnerNotReady => (pb::Refusal::NotReady, "wait until it has caught up"),
         AdminError::NotEnoughStarted | AdminError::Unhealthy => (
             pb::Refusal::WouldLoseQuorum,
-            "bring the other voters back first",
+            "restore the unavailable voters first",
         ),
-        AdminError::MemberIdExists => (pb::Refusal::IdInUse, "draw a new ID"),
-        AdminError::MemberIdRemoved => (pb::Refusal::IdRemoved, "draw a new ID"),
-        AdminError::PeerUrlExists => (pb::Refusal::AddressInUse, "use an address of its own"),
-        AdminError::ChangePending => (pb::Refusal::ChangeInProgress, "wait for it"),
+        AdminError::MemberIdExists => (pb::Refusal::IdInUse, "generate a new ID"),
+        AdminError::MemberIdRemoved => (pb::Refusal::IdRemoved, "generate a new ID"),
+        AdminError::PeerUrlExists => (pb::Refusal::AddressInUse, "use a unique peer URL"),
+        AdminError::ChangePending => (pb::Refusal::ChangeInProgress, "wait for it to complete"),
         AdminError::TooManyLearners => (
             pb::Refusal::TooManyLearners,
-            "promote or remove the learner there is",
+            "promote or remove an existing learner",
         ),
         AdminError::BadTransferee => (pb::Refusal::NotAVoter, "choose a voter"),
-        AdminError::NotLearner => (pb::Refusal::Unspecified, "it votes already"),
+        AdminError::NotLearner => (pb::Refusal::Unspecified, "it is already a voter"),
         AdminError::Request(_)
         | AdminError::ConfigChanged { .. }
         | AdminError::InvalidPeerUrls { .. }
@@ -266,10 +270,10 @@ fn call_error(error: AdminError) -> tonic::Status {
     let text = error.to_string();
     match error {
         AdminError::NotLeader => tonic::Status::failed_precondition(format!(
-            "{text}: ask the member that Membership names as leader"
+            "{text}: send the request to the leader, which the Membership call reports"
         )),
         AdminError::InvalidPeerUrls { .. } => tonic::Status::invalid_argument(format!(
-            "{text}: write each as http://HOST:PORT, without a path"
+            "{text}: write each URL as http://HOST:PORT, without a path"
         )),
         AdminError::TransferTimeout | AdminError::Request(RequestError::Timeout) => {
             tonic::Status::unavailable(text)
@@ -394,8 +398,8 @@ fn uuid_of(field: &str, text: &str) -> Result<[u8; 16], tonic::Status> {
     })?;
     if uuid.is_nil() {
         return Err(invalid(
-            &format!("{field} is all zero"),
-            "draw a random UUID",
+            &format!("{field} is the nil UUID"),
+            "generate a random UUID",
         ));
     }
     Ok(uuid.into_bytes())
@@ -405,7 +409,7 @@ fn id_of(field: &str, id: u64) -> Result<u64, tonic::Status> {
     if id == 0 {
         return Err(invalid(
             &format!("{field} is 0"),
-            "give the ID of a member, never 0",
+            "specify a nonzero member ID",
         ));
     }
     Ok(id)
@@ -460,7 +464,7 @@ mod tests {
         let error = refused(AdminError::Request(RequestError::NoLeader)).expect_err("no leader");
         assert_eq!(error.code(), Code::Unavailable);
         let error = refused(AdminError::NotLeader).expect_err("a follower");
-        assert!(error.message().contains("names as leader"));
+        assert!(error.message().contains("send the request to the leader"));
         let removed = refused(AdminError::MemberIdRemoved).unwrap();
         assert_eq!(removed.reason(), pb::Refusal::IdRemoved);
     }

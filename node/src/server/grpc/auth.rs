@@ -1,6 +1,6 @@
-//! The messages of etcd's Auth service.
+//! Converts the messages of etcd's Auth service.
 //!
-//! Must not know: who may do what.
+//! Must not know: the permission rules.
 
 use super::convert;
 use super::methods::AuthRpc;
@@ -124,7 +124,12 @@ async fn change(call: Call<'_>, rpc: AuthRpc, message: Bytes) -> Result<AuthOp, 
             );
             AuthOp::Forbid { role, interval }
         }
-        _ => return Err(Status::new(Code::Internal, "quorate: not a change")),
+        _ => {
+            return Err(Status::new(
+                Code::Internal,
+                "quorate: internal error: this method does not change users or roles",
+            ));
+        }
     })
 }
 

@@ -1,6 +1,8 @@
-//! Between etcd's messages and the plain values of the state machine.
+//! Converts between etcd's messages and the plain values of the state machine.
 //!
-//! Byte strings move; nothing is copied. Must not know: sockets, what is done with the values.
+//! Byte strings are moved, not copied.
+//!
+//! Must not know: sockets, how the values are used.
 
 use crate::service::{Member, MemberStatus, Role, Standing};
 use kv::{

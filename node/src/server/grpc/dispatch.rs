@@ -1,6 +1,6 @@
-//! The unary calls of gRPC: a message in, a framed message out.
+//! Dispatches unary gRPC calls: takes a request message and returns a framed response.
 //!
-//! Must not know: frames, what a call means.
+//! Must not know: the frame format, what a call means.
 
 use super::auth;
 use super::convert;
@@ -98,7 +98,10 @@ pub async fn answer(
 }
 
 fn not_unary() -> Result<Bytes, Status> {
-    Err(Status::new(Code::Internal, "quorate: not a unary call"))
+    Err(Status::new(
+        Code::Internal,
+        "quorate: internal error: this method is not a unary call",
+    ))
 }
 
 /// etcd's Cluster service. Every header carries revision 0, as etcd's does.

@@ -1,8 +1,12 @@
-//! gRPC's frame around a message, and its trailers.
+//! gRPC message framing and trailers.
 //!
-//! Hostile frames end here: a length is checked before the bytes it announces are awaited.
+//! Malformed and oversized frames are rejected here. A frame's length is checked before its payload
+//! is awaited.
+//!
 //! Must not know: methods.
-//! Caveat: gzip is read and not written; a client that compresses takes plain answers as well.
+//!
+//! Caveat: gzip is supported only for requests. A client that compresses also accepts uncompressed
+//! responses.
 
 use super::protobuf::FRAME_HEADER_BYTES;
 use crate::server::conn::connection::Connection;
@@ -106,7 +110,7 @@ impl From<Unreceived> for Status {
         match unreceived {
             Unreceived::Broken(how) => Self::new(
                 Code::Cancelled,
-                format!("grpc: the request broke off: {how}"),
+                format!("grpc: the request was interrupted: {how}"),
             ),
             Unreceived::TooSlow => Self::new(
                 Code::DeadlineExceeded,
@@ -136,7 +140,7 @@ fn check_length(start: &[u8], so_far: usize, bytes_max: usize) -> Result<usize, 
     if so_far > len {
         return Err(Status::new(
             Code::Internal,
-            "grpc: more bytes than the one message of a unary call announces",
+            "grpc: the unary request has extra bytes after its message",
         ));
     }
     Ok(len)
@@ -147,7 +151,7 @@ fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Stat
     let Some(&flag) = frame.first().filter(|_| frame.len() >= FRAME_HEADER_BYTES) else {
         return Err(Status::new(
             Code::Internal,
-            "grpc: the request ended before its message began",
+            "grpc: the request ended before a complete message header",
         ));
     };
     if flag > 1 {
@@ -157,7 +161,7 @@ fn strip_frame(mut frame: Bytes, bytes_max: usize) -> Result<(bool, Bytes), Stat
     if frame.len() < frame_bytes {
         return Err(Status::new(
             Code::Internal,
-            "grpc: the request ended inside its message",
+            "grpc: the request ended in the middle of a message",
         ));
     }
     Ok((flag == 1, frame.split_off(FRAME_HEADER_BYTES)))
@@ -332,10 +336,18 @@ mod tests {
     #[test]
     fn hostile_frames_are_refused_with_what_is_wrong() {
         let cases: [(&[u8], Code, &str); 7] = [
-            (&[], Code::Internal, "before its message began"),
-            (&[0, 0, 0], Code::Internal, "before its message began"),
-            (&[0, 0, 0, 0, 2, 7], Code::Internal, "inside its message"),
-            (&[0, 0, 0, 0, 1, 7, 8], Code::Internal, "more bytes"),
+            (&[], Code::Internal, "before a complete message header"),
+            (
+                &[0, 0, 0],
+                Code::Internal,
+                "before a complete message header",
+            ),
+            (
+                &[0, 0, 0, 0, 2, 7],
+                Code::Internal,
+                "in the middle of a message",
+            ),
+            (&[0, 0, 0, 0, 1, 7, 8], Code::Internal, "extra bytes"),
             (
                 &[0, 0, 0, 0, 101],
                 Code::ResourceExhausted,

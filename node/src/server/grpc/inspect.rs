@@ -1,6 +1,6 @@
-//! `quorate.inspect.v1`, from and to its messages.
+//! Converts the calls of `quorate.inspect.v1` from and to their messages.
 //!
-//! Must not know: frames, who may see what.
+//! Must not know: frames, the permission rules.
 
 use super::methods::InspectRpc;
 use super::protobuf::{decode, encode};

@@ -1,4 +1,4 @@
-//! The gRPC methods: what each path leads to, and its counters.
+//! The table of gRPC methods, which maps each path to its call and its metrics.
 //!
 //! Must not know: frames, what a call does.
 

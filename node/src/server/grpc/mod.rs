@@ -1,8 +1,12 @@
-//! gRPC without a framework: routes by path, takes the message out of its frame, makes the call in
-//! place and writes answer and trailers by hand.
+//! Serves gRPC without a framework.
 //!
-//! A unary call costs no task and no box of its own here, which is most of what separates a
-//! request of a few microseconds from one of ten or more.
+//! It routes a request by its path (`methods`), extracts the message from its frame (`frame`), runs
+//! the call in the connection's task (`dispatch` or `streams`), and writes the response and
+//! trailers directly.
+//!
+//! A unary call needs no separate task or boxed future here. That accounts for most of the
+//! difference between a request that costs a few microseconds and one that costs ten or more.
+//!
 //! Must not know: messages.
 
 pub mod admin;

@@ -1,4 +1,4 @@
-//! A message from its bytes, and into a frame of gRPC.
+//! Decodes a protobuf message from bytes, and encodes one into a gRPC frame.
 
 use crate::service::{Code, Status};
 use bytes::{BufMut, Bytes};

@@ -1,4 +1,4 @@
-//! gRPC reflection, answered by a library.
+//! gRPC server reflection, which is delegated to a library.
 
 use super::frame::{send, trailers};
 use super::refuse;
@@ -26,7 +26,7 @@ const DESCRIPTORS_BYTES: usize = 128 << 10;
 /// that serves.
 static ROUTES: LazyLock<Result<Routes, Status>> = LazyLock::new(|| {
     reflection_routes().map_err(|error| {
-        let text = format!("quorate: the descriptors are unreadable: {error}");
+        let text = format!("quorate: cannot decode the protobuf descriptors: {error}");
         Status::new(Code::Internal, text)
     })
 });

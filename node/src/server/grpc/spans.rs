@@ -1,7 +1,9 @@
-//! Spans of gRPC calls, sent to a collector by OTLP.
+//! Exports spans of gRPC calls to a collector over OTLP.
 //!
-//! A call never waits for the collector: what it does not take is dropped. Spans name keys, as
-//! etcd's do, and never values. Must not know: what a call does.
+//! A call never waits for the collector: spans that it does not accept are dropped. As in etcd,
+//! spans contain keys but never values.
+//!
+//! Must not know: what a call does.
 
 use super::methods::Rpc;
 use crate::config::Tracing;
@@ -157,7 +159,13 @@ pub async fn export(spans: Option<&Spans>) {
             .connect_timeout(EXPORT_TIMEOUT)
             .timeout(EXPORT_TIMEOUT)
             .connect_lazy(),
-        Err(error) => return tracing::error!(%error, address, "spans cannot be sent"),
+        Err(error) => {
+            return tracing::error!(
+                %error,
+                address,
+                "cannot export spans; check --distributed-tracing-address"
+            );
+        }
     };
     let mut has_failed = false;
     loop {
@@ -168,7 +176,11 @@ pub async fn export(spans: Option<&Spans>) {
         }
         let sent = spans.send(channel.clone(), waiting).await;
         if let (false, Err(error)) = (std::mem::replace(&mut has_failed, sent.is_err()), sent) {
-            tracing::warn!(%error, address, "spans are dropped until their collector takes them");
+            tracing::warn!(
+                %error,
+                address,
+                "failed to export spans; dropping them until the collector accepts them"
+            );
         }
     }
 }

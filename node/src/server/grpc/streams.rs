@@ -1,7 +1,10 @@
-//! The calls that are streams: messages in, framed messages out, for gRPC and the gateway alike.
+//! Dispatches streaming calls for both gRPC and the gateway: takes request messages and returns
+//! framed responses.
 //!
-//! Nothing is read or made until the answers are polled, so a client that takes nothing costs
-//! nothing more. Must not know: HTTP, what a call means.
+//! Nothing is read or produced until the responses are polled, so a client that stops reading
+//! causes no more work.
+//!
+//! Must not know: HTTP, what a call means.
 
 use super::convert;
 use super::health;
@@ -67,7 +70,12 @@ impl Streamed {
             Rpc::LeaseKeepAlive => this.keep_alive(requests),
             Rpc::RangeStream => this.range(only(&mut requests).await?)?,
             Rpc::Observe => this.observe(only(&mut requests).await?),
-            _ => return Err(Status::new(Code::Internal, "quorate: not a stream")),
+            _ => {
+                return Err(Status::new(
+                    Code::Internal,
+                    "quorate: internal error: this method is not a streaming call",
+                ));
+            }
         };
         let ended = future::select(stopped.boxed(), leader_lost.boxed());
         Ok(unless(answers, ended.map(|it| it.factor_first().0)))

@@ -1,8 +1,10 @@
-//! Decoding transactions, which may nest deeper than the protobuf library follows.
+//! Decodes transactions, which can be nested more deeply than the protobuf library allows.
 //!
-//! The library recurses at most 100 messages deep, so that no input overflows the stack; a nested
-//! transaction takes two of them, and etcd accepts 128. So the recursion through transactions is
-//! here, with a bound of its own, and everything within is left to the library and its bound.
+//! The library limits recursion to 100 messages, so that no input overflows the stack. Each nested
+//! transaction uses two of those levels, and etcd accepts 128 nested transactions. This module
+//! therefore recurses through the transactions itself, with a separate limit. The library decodes
+//! everything inside them, under its own limit.
+//!
 //! Must not know: what a transaction does.
 
 use super::protobuf::undecodable;

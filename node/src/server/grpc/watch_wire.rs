@@ -1,5 +1,7 @@
-//! The messages of a watch stream. An event is encoded once, whoever gets it; for each watcher only
-//! the head of its response is.
+//! Encodes and decodes the messages of a watch stream.
+//!
+//! An event is encoded once for all its watchers. Only the head of the response is encoded for each
+//! watcher.
 
 use super::convert;
 use super::protobuf::put_header;

@@ -1,4 +1,4 @@
-//! The routes of plain HTTP for looking around: the tree of keys, and their past.
+//! The HTTP routes for browsing the key tree and the history of a key.
 //!
 //! Must not know: gRPC, HTTP versions.
 
@@ -123,7 +123,7 @@ pub async fn revision_at(call: Call<'_>, moment: &[u8]) -> Result<Revision, Prob
     let moment = moment.map_err(|error| {
         Problem::bad(
             error.to_string(),
-            "For a revision, use revision=N. A plus sign in a query is written %2B.",
+            "For a revision, use revision=N. Encode a plus sign in a query as %2B.",
         )
     })?;
     let unix_ms = moment.unix_ms(call.unix_ms());

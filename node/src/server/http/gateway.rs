@@ -1,7 +1,7 @@
-//! etcd's JSON gateway under `/v3/`: the calls of gRPC, with each message turned into JSON and back
-//! by its descriptor.
+//! etcd's JSON gateway under `/v3/`. It serves the gRPC calls, and converts each message to and
+//! from JSON with its descriptor.
 //!
-//! Must not know: any message or call in particular.
+//! Must not know: any specific message or call.
 
 use super::json::{GROWTH, from_json, to_json};
 use super::render::render;

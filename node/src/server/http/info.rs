@@ -1,4 +1,5 @@
-//! `/version`, `/status` and `/metrics`: pictures of this member, without asking anybody.
+//! `/version`, `/status` and `/metrics`, which report this member's local state without contacting
+//! its peers.
 
 use super::reply;
 use crate::server::context::Context;

@@ -1,5 +1,7 @@
-//! `/openapi.json`: the plain routes from the table here, which a test holds against the router,
-//! and the gateway from the table of methods and their descriptors.
+//! Generates `/openapi.json`.
+//!
+//! The plain HTTP routes come from the table in this file, which a test compares with the router.
+//! The gateway routes come from the gRPC method table and its descriptors.
 
 use crate::server::grpc::methods::Methods;
 use prost_reflect::{Kind, MessageDescriptor};
@@ -8,20 +10,26 @@ use serde_json::{Map, Value, json};
 /// Path, method, parameters, answer (a schema's name, or a media type), and what it does.
 #[rustfmt::skip]
 const ROUTES: &[[&str; 5]] = &[
-    ["/key/{key}", "get", "key serializable revision at", "KeyValue", "Reads a key"],
-    ["/key/{key}", "put", "key ttl If-Match If-None-Match", "Changed", "Writes a key"],
-    ["/key/{key}", "delete", "key If-Match", "Changed", "Deletes a key"],
-    ["/key", "get", "prefix! after limit serializable keys_only revision at", "Listed", "Lists keys"],
-    ["/children", "get", "prefix delimiter from limit revision at", "Children", "One level of the keys, as a tree"],
-    ["/history/{key}", "get", "key limit", "History", "When a key was changed, and by whom"],
-    ["/watch/{key}", "get", "key revision prev_kv Last-Event-ID", "text/event-stream", "Follows a key"],
-    ["/watch", "get", "prefix! revision prev_kv Last-Event-ID", "text/event-stream", "Follows keys"],
-    ["/status", "get", "", "application/json", "Where this member stands"],
-    ["/version", "get", "", "application/json", "Its version"],
-    ["/health", "get", "serializable exclude", "application/json", "Whether it serves, without alarms"],
-    ["/livez", "get", "verbose exclude", "text/plain", "Whether it is alive"],
-    ["/readyz", "get", "verbose exclude", "text/plain", "Whether to send it requests"],
-    ["/metrics", "get", "", "text/plain", "Metrics for Prometheus"],
+    ["/key/{key}", "get", "key serializable revision at", "KeyValue", "Read a key"],
+    ["/key/{key}", "put", "key ttl If-Match If-None-Match", "Changed", "Write a key"],
+    ["/key/{key}", "delete", "key If-Match", "Changed", "Delete a key"],
+    ["/key", "get", "prefix! after limit serializable keys_only revision at", "Listed",
+        "List the keys with a prefix"],
+    ["/children", "get", "prefix delimiter from limit revision at", "Children",
+        "List one level of the key tree"],
+    ["/history/{key}", "get", "key limit", "History",
+        "List the changes to a key, with time and author"],
+    ["/watch/{key}", "get", "key revision prev_kv Last-Event-ID", "text/event-stream",
+        "Watch a key"],
+    ["/watch", "get", "prefix! revision prev_kv Last-Event-ID", "text/event-stream",
+        "Watch the keys with a prefix"],
+    ["/status", "get", "", "application/json", "Get the status of this member"],
+    ["/version", "get", "", "application/json", "Get the version of this member"],
+    ["/health", "get", "serializable exclude", "application/json",
+        "Check that this member is serving and has no alarms"],
+    ["/livez", "get", "verbose exclude", "text/plain", "Check liveness"],
+    ["/readyz", "get", "verbose exclude", "text/plain", "Check readiness"],
+    ["/metrics", "get", "", "text/plain", "Get Prometheus metrics"],
 ];
 
 /// The JSON objects of the plain routes, with their fields.
@@ -69,10 +77,11 @@ pub fn document(methods: &Methods, has_gateway: bool) -> Value {
         paths[path][method] = json!({
             "summary": summary,
             "parameters": parameters.split_whitespace().map(parameter).collect::<Value>(),
-            "responses": {"200": answer, "4XX": body("Refused", &reference("Problem"))},
+            "responses": {"200": answer, "4XX": body("Error", &reference("Problem"))},
         });
         if method == "put" {
-            paths[path][method]["requestBody"] = body("One of the two", &reference("Value"));
+            paths[path][method]["requestBody"] =
+                body("Set either value or value_base64", &reference("Value"));
         }
     }
     for method in methods.in_gateway().filter(|_| has_gateway) {
@@ -82,13 +91,16 @@ pub fn document(methods: &Methods, has_gateway: bool) -> Value {
         let [request, answer] =
             [described.input(), described.output()].map(|it| message(&it, &mut schemas));
         let answer = if described.is_server_streaming() {
-            body("One on each line", &object([("result".to_owned(), answer)]))
+            body(
+                "A stream of JSON objects, one per line",
+                &object([("result".to_owned(), answer)]),
+            )
         } else {
             body("OK", &answer)
         };
         paths[format!("/v3{}", method.gateway)]["post"] = json!({
             "operationId": described.full_name(),
-            "requestBody": body("As in gRPC", &request),
+            "requestBody": body("The gRPC request message, as JSON", &request),
             "responses": {"200": answer},
         });
     }

@@ -1,15 +1,19 @@
-//! Which plain HTTP requests are answered: not those that a web page makes without its reader.
+//! Rejects HTTP requests that a web page sends without the user's consent.
 //!
-//! Any page can make the browser of its reader call a member that the reader can reach: one on
-//! the same machine, above all. It gets in on two ways. **Across origins** the browser says so by
-//! itself (`Origin`, `Sec-Fetch-Site`). With **DNS rebinding** the name of the page's own server
-//! comes to mean our address; that is one origin for the browser, and only `Host` shows a name
-//! that is not ours (CVE-2018-1098 of etcd).
+//! Any page can make the user's browser call a member that the user can reach, especially one on
+//! the same machine. There are two ways to do so:
 //!
-//! Programs may use whatever name their network has for a member (a Service, a load balancer, an
-//! alias), and a member cannot know them all. So unless somebody lists the names, only browsers are
-//! held to those that we know. They are told by headers which they add by themselves and which no
-//! page can take away. Pages of the origins in `--cors` are let in.
+//! - **Cross-origin requests.** The browser identifies these with `Origin` and `Sec-Fetch-Site`.
+//! - **DNS rebinding.** The host name of the page's own server is changed to resolve to our
+//!   address. The browser sees a single origin, and only `Host` shows a name that is not ours
+//!   (CVE-2018-1098 in etcd).
+//!
+//! Other clients can use any name that their network has for a member, such as a Service, a load
+//! balancer or an alias, and a member cannot know them all. Unless `--host-whitelist` lists the
+//! names, only browsers are therefore restricted to the known ones. Browsers are recognized by
+//! headers that they add automatically and that a page cannot remove. Pages from the origins in
+//! `--cors` are allowed.
+//!
 //! Must not know: routes.
 
 use super::reply::Problem;
@@ -86,9 +90,9 @@ impl Hosts {
         if is_across_origins(head) && self.listed_origin(head).is_none() {
             return Err(Problem::forbidden(
                 StatusCode::FORBIDDEN,
-                "a web page of another origin asked this, through the browser of its reader",
-                "If it was you, open the address itself, use curl or quorate, or name the page's \
-                 origin in --cors. Nothing was changed.",
+                "cross-origin request from a web page rejected",
+                "Open the URL directly, use curl or quorate, or add the page's origin to --cors. \
+                 Nothing was changed.",
             ));
         }
         Ok(())
@@ -106,9 +110,9 @@ impl Hosts {
         }
         Err(Problem::forbidden(
             StatusCode::MISDIRECTED_REQUEST,
-            format!("{name:?} is not known as a name of this member"),
-            "Use its IP address, localhost or a name in --advertise-client-urls, or start it with \
-             this name in --host-whitelist. Nothing was changed.",
+            format!("{name:?} is not an accepted host name for this member"),
+            "Use the member's IP address, localhost or a host in --advertise-client-urls, or add \
+             this name to --host-whitelist. Nothing was changed.",
         ))
     }
 

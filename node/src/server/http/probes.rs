@@ -1,6 +1,6 @@
-//! `/health`, `/livez` and `/readyz`, as etcd answers them.
+//! `/health`, `/livez` and `/readyz`, with the same responses as etcd.
 //!
-//! Must not know: what a check looks at.
+//! Must not know: what a check inspects.
 
 use super::query::get;
 use super::reply::{self, Problem};
@@ -34,7 +34,7 @@ pub async fn probe(
         vec![known.ok_or_else(|| {
             Problem::missing(
                 format!("/{kind} has no check {rest:?}"),
-                format!("Checks: {}.", names.join(", ")),
+                format!("Available checks: {}.", names.join(", ")),
             )
         })?]
     };
@@ -77,10 +77,10 @@ impl Options {
         let pairs = percent::query(head.uri.query().unwrap_or("")).map_err(|bad| {
             Problem::bad(
                 format!(
-                    "the query of {} has a broken escape at byte {}",
+                    "the query of {} has an invalid percent escape at byte {}",
                     head.uri, bad.position
                 ),
-                "Write a percent sign as %25.",
+                "Encode a percent sign as %25.",
             )
         })?;
         let mut options = Self::default();

@@ -1,4 +1,5 @@
-//! Method and parameters of a plain HTTP request, and what to say about a wrong one.
+//! Parses the method and query parameters of an HTTP request, and builds the errors for invalid
+//! ones.
 
 use super::reply::Problem;
 use crate::server::percent;
@@ -12,18 +13,18 @@ pub fn query(head: &request::Parts) -> Result<Vec<(String, Vec<u8>)>, Problem> {
 pub fn malformed(part: &str, head: &request::Parts, bad: percent::Malformed) -> Problem {
     Problem::bad(
         format!(
-            "the {part} of {} has a broken escape at byte {}",
+            "the {part} of {} has an invalid percent escape at byte {}",
             head.uri, bad.position
         ),
-        "Write each byte that cannot stand for itself as % and two hexadecimal digits; a percent \
-         sign is %25.",
+        "Encode each reserved or non-ASCII byte as % and two hexadecimal digits. Encode a percent \
+         sign as %25.",
     )
 }
 
 pub fn unknown_parameter(name: &str, known: &str) -> Problem {
     Problem::bad(
         format!("unknown parameter {name:?}"),
-        format!("Known here: {known}."),
+        format!("Supported parameters: {known}."),
     )
 }
 
@@ -36,7 +37,7 @@ pub fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
                 "{name}={} is neither true nor false",
                 String::from_utf8_lossy(value)
             ),
-            format!("Write {name}=true or leave it out."),
+            format!("Use {name}=true, or omit the parameter."),
         )),
     }
 }
@@ -50,10 +51,10 @@ pub fn number(name: &str, value: &[u8], min: i64, max: i64) -> Result<i64, Probl
         .ok_or_else(|| {
             Problem::bad(
                 format!(
-                    "{name}={} is not a number in range",
+                    "{name}={} is not an integer in the allowed range",
                     String::from_utf8_lossy(value)
                 ),
-                format!("Give a whole number from {min} to {max}."),
+                format!("Use an integer from {min} to {max}."),
             )
         })
 }

@@ -1,4 +1,4 @@
-//! Answers of the plain HTTP surface: JSON, text, and errors that say what to do.
+//! Builds HTTP responses: JSON, text, and errors that include a remedy.
 //!
 //! Must not know: routes.
 
@@ -119,25 +119,26 @@ impl From<Status> for Problem {
             ),
             _ if status == errors::COMPACTED => (
                 StatusCode::BAD_REQUEST,
-                "That part of the history is gone. Ask for a later revision or moment.",
+                "That part of the history has been compacted. Request a later revision or time.",
             ),
             Code::PermissionDenied => (
                 StatusCode::FORBIDDEN,
-                "Nothing was changed. Have root grant a role that covers these keys.",
+                "Nothing was changed. Ask an administrator to grant a role that covers these keys.",
             ),
             Code::Unavailable => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "Try again, or ask another member. If this was a write, it may have happened: read \
-                 before repeating it.",
+                "Retry, or use another member. If this was a write, it may have happened: read the \
+                 current state before retrying.",
             ),
             Code::DeadlineExceeded => (
                 StatusCode::GATEWAY_TIMEOUT,
-                "Try again with more time. A write may have happened: read before repeating it.",
+                "Retry with a longer timeout. A write may have happened: read the current state \
+                 before retrying.",
             ),
             Code::ResourceExhausted => (
                 StatusCode::TOO_MANY_REQUESTS,
-                "Nothing was changed. Slow down and try again; if the space is used up, delete \
-                 keys, compact, and run `quorate alarm disarm`.",
+                "Nothing was changed. Reduce the request rate and retry. If the database space is \
+                 exceeded, delete keys, compact, and run `quorate alarm disarm`.",
             ),
             Code::NotFound => (
                 StatusCode::NOT_FOUND,
@@ -160,7 +161,7 @@ impl From<Status> for Problem {
             | Code::DataLoss
             | Code::Unauthenticated => (
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "Look into the log of this member.",
+                "Check this member's log.",
             ),
         };
         Self {

@@ -1,7 +1,8 @@
-//! The plain HTTP surface: keys for `curl`, probes, version, status and metrics.
+//! The HTTP router: key routes for `curl`, probes, version, status and metrics.
 //!
-//! A thin codec: routes and JSON here, what a request does in `service`. Every mistake is
-//! answered with JSON that says what happened and what to do.
+//! This is a thin layer that handles only routes and JSON. `service` executes the requests. Every
+//! invalid request gets a JSON response with the problem and its remedy.
+//!
 //! Must not know: gRPC, HTTP versions.
 
 use super::browse_routes::{children, history, revision_at};
@@ -32,8 +33,8 @@ const LIST_DEFAULT: i64 = 1_000;
 /// The most that `limit` may ask for; `after` gets the rest.
 const LIST_MAX: i64 = 10_000;
 
-const KEY_REMEDY: &str = "Send GET, PUT or DELETE to /key/NAME, percent-encoding bytes that a \
-    path cannot hold, or GET /key?prefix=TEXT&limit=N for a list.";
+const KEY_REMEDY: &str = "Send GET, PUT or DELETE to /key/NAME, and percent-encode bytes that are \
+    not allowed in a path. To list keys, send GET /key?prefix=TEXT&limit=N.";
 const PUT_REMEDY: &str = "Send a JSON object with one field: {\"value\": \"text\"}, or \
     {\"value_base64\": \"…\"} for bytes that are not UTF-8.";
 
@@ -58,7 +59,7 @@ pub async fn answer(
     let hosts = &context.config.hosts;
     let (route, answer) = match admit(connection, head) {
         Ok(()) if connection.surface == Surface::Grpc => {
-            let remedy = "Ask at an address in --listen-client-http-urls of this member.";
+            let remedy = "Send HTTP requests to one of this member's --listen-client-http-urls.";
             (
                 "refused",
                 Err(Problem::missing("this port serves gRPC only", remedy)),
@@ -148,12 +149,12 @@ async fn routed(
 fn unknown_path(path: &str) -> Problem {
     if gateway::route(path).is_some() {
         return Problem::missing(
-            "the JSON gateway is switched off",
+            "the JSON gateway is disabled",
             "Start this member without --enable-grpc-gateway=false, or use gRPC.",
         );
     }
     Problem::missing(
-        format!("there is nothing at {path}"),
+        format!("path {path} not found"),
         "Known paths: /console/, /key/NAME, /key?prefix=TEXT, /children?prefix=TEXT, \
          /history/NAME, /watch/NAME, /watch?prefix=TEXT, \
          /status, /health, /livez, /readyz, /version, /metrics, /openapi.json, /v3/…; \
@@ -209,8 +210,8 @@ async fn key(
     match head.method {
         Method::GET => get_key(call, head, key).await,
         Method::DELETE if !query(head)?.is_empty() => Err(Problem::bad(
-            format!("{} takes no parameters", head.method),
-            "Nothing was changed. Leave them out; a question mark in a key is written %3F.",
+            format!("{} accepts no query parameters", head.method),
+            "Nothing was changed. Remove the parameters. Encode a question mark in a key as %3F.",
         )),
         Method::PUT => put_key(connection, call, head, key, body).await,
         Method::DELETE => delete_key(call, head, key).await,
@@ -271,12 +272,12 @@ async fn put_key(
         BodyError::TooLarge { bytes_max } => Problem {
             status: StatusCode::PAYLOAD_TOO_LARGE,
             ..Problem::bad(
-                format!("the body is larger than the {bytes_max} bytes that are accepted"),
+                format!("the body is larger than the limit of {bytes_max} bytes"),
                 "Store a smaller value, or raise --max-request-bytes on every member.",
             )
         },
         BodyError::Unreceived(Unreceived::Broken(_)) => {
-            Problem::bad("the body broke off", "Send the request again.")
+            Problem::bad("the request body is incomplete", "Send the request again.")
         }
         BodyError::Unreceived(unreceived) => Status::from(unreceived).into(),
     })?;
@@ -326,7 +327,7 @@ fn condition(head: &request::Parts, key: &Bytes) -> Result<Option<Compare>, Prob
         }
         _ => {
             return Err(Problem::bad(
-                "this condition is not supported",
+                "this precondition is not supported",
                 "Send either If-Match with the ETag of the key, or If-None-Match: * to create it.",
             ));
         }
@@ -385,8 +386,8 @@ async fn write(
                 status: StatusCode::PRECONDITION_FAILED,
                 code: Code::FailedPrecondition,
                 ..Problem::bad(
-                    "the key is not as the condition expects",
-                    "Nothing was changed. GET the key for its present value and ETag.",
+                    "the key does not match the If-Match or If-None-Match precondition",
+                    "Nothing was changed. GET the key for its current value and ETag.",
                 )
             });
         }
@@ -426,11 +427,11 @@ fn put_value(body: &[u8]) -> Result<Bytes, Problem> {
             )
         }),
         (Some(_), Some(_)) => Err(Problem::bad(
-            "both value and value_base64 are given",
+            "both value and value_base64 are set",
             PUT_REMEDY,
         )),
         (None, None) => Err(Problem::bad(
-            "neither value nor value_base64 is given",
+            "neither value nor value_base64 is set",
             PUT_REMEDY,
         )),
     }
@@ -458,7 +459,7 @@ async fn delete_key(
 async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
     if head.method != Method::GET {
         let mut problem = wrong_method(head, "GET");
-        problem.remedy = format!("A key is missing in the path. {KEY_REMEDY}");
+        problem.remedy = format!("The path has no key. {KEY_REMEDY}");
         return Err(problem);
     }
     let (mut prefix, mut after, mut limit) = (None, None, LIST_DEFAULT);
@@ -511,7 +512,7 @@ fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {
     if !start.starts_with(&prefix) {
         return Err(Problem::bad(
             format!(
-                "after {:?} does not begin with prefix {:?}",
+                "after {:?} does not start with prefix {:?}",
                 String::from_utf8_lossy(&start),
                 String::from_utf8_lossy(&prefix)
             ),

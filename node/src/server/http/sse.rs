@@ -1,7 +1,7 @@
-//! A watch over plain HTTP, as server-sent events: `/watch/NAME` and `/watch?prefix=TEXT`.
+//! Serves watches over HTTP as server-sent events: `/watch/NAME` and `/watch?prefix=TEXT`.
 //!
-//! One message holds one revision and has it as its ID, so a client that reconnects with
-//! `Last-Event-ID` misses nothing and sees nothing twice.
+//! Each message contains one revision and uses it as its ID. A client that reconnects with
+//! `Last-Event-ID` therefore misses no events and receives no duplicates.
 
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::render::render;
@@ -93,7 +93,7 @@ fn read(head: &request::Parts) -> Result<Watch, Problem> {
     }
     if intervals != 1 {
         return Err(Problem::bad(
-            "a watch is of one key or of one prefix",
+            "a watch needs exactly one key or one prefix",
             "Send GET /watch/NAME or GET /watch?prefix=TEXT; an empty prefix watches every key.",
         ));
     }
@@ -101,7 +101,10 @@ fn read(head: &request::Parts) -> Result<Watch, Problem> {
 }
 
 fn compacted(first: Revision) -> String {
-    format!("the history begins at revision {first}: list the keys again, and watch from there")
+    format!(
+        "the history is compacted and starts at revision {first}: list the keys again, and watch \
+         from the revision after that list"
+    )
 }
 
 fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {

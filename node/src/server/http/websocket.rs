@@ -1,7 +1,7 @@
-//! The gateway's streams over a WebSocket, for browsers, which cannot send while they receive:
-//! each WebSocket message is one JSON message.
+//! Serves the gateway's streams over a WebSocket, because browsers cannot stream a request while
+//! they receive its response. Each WebSocket message is one JSON message.
 //!
-//! Must not know: any call in particular.
+//! Must not know: any specific call.
 
 use super::reply::Payload;
 use base64::Engine;

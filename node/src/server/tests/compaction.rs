@@ -1,4 +1,4 @@
-//! Compactions whose caller waits for the space.
+//! Tests compactions whose caller waits until the space is reclaimed.
 
 use super::Served;
 use super::grpc::channel;

@@ -1,4 +1,4 @@
-//! gRPC: through the generated clients, and frame by frame for what no client would send.
+//! Tests gRPC with the generated clients, and with raw frames that no client would send.
 
 use super::Served;
 use bytes::Bytes;
@@ -546,18 +546,22 @@ async fn hostile_frames_end_their_call_and_nothing_else() {
     let served = Served::joined();
     let internal = Code::Internal as i32;
     let cases: &[(&[&[u8]], i32, &str)] = &[
-        (&[], internal, "before its message began"),
-        (&[b"\0\0"], internal, "before its message began"),
-        (&[b"\0\0\0\0\x05ab"], internal, "ended inside its message"),
+        (&[], internal, "before a complete message header"),
+        (&[b"\0\0"], internal, "before a complete message header"),
+        (
+            &[b"\0\0\0\0\x05ab"],
+            internal,
+            "ended in the middle of a message",
+        ),
         (
             &[b"\0\0\0\0\x01abc"],
             internal,
-            "more bytes than the one message",
+            "extra bytes after its message",
         ),
         (
             &[b"\0\0\0\0\0", b"\0\0\0\0\0"],
             internal,
-            "more bytes than the one message",
+            "extra bytes after its message",
         ),
         (&[b"\x01\0\0\0\x01a"], internal, "compressed flag set"),
         (
@@ -648,7 +652,7 @@ async fn a_client_gets_its_own_deadline_back_and_slow_calls_do_not_block_fast_on
     };
     assert!(
         kv.range(serializable).await.is_ok(),
-        "the same connection goes on"
+        "the same connection still works"
     );
     assert!(!waits.is_finished());
     served

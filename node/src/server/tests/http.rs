@@ -1,4 +1,4 @@
-//! Plain HTTP: what works, and what every mistake is told.
+//! Tests the HTTP API: valid requests, and the error for each kind of invalid request.
 
 use super::Served;
 use quorate_member::Role;
@@ -183,14 +183,14 @@ async fn a_long_list_is_read_page_by_page() {
 
 /// Method, path, body, status, and a piece of the message and of the remedy.
 const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
-    ("GET", "/", "", 404, "nothing at /", "Known paths"),
-    ("GET", "/keys/a", "", 404, "nothing at /keys/a", "/key/NAME"),
+    ("GET", "/", "", 404, "path / not found", "Known paths"),
+    ("GET", "/keys/a", "", 404, "/keys/a not found", "/key/NAME"),
     (
         "GET",
         "/watch",
         "",
         400,
-        "one key or of one prefix",
+        "one key or one prefix",
         "/watch/NAME",
     ),
     (
@@ -223,7 +223,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         r#"{"value":"x"}"#,
         405,
         "PUT is not supported on /key/",
-        "A key is missing",
+        "The path has no key",
     ),
     (
         "DELETE",
@@ -231,7 +231,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "",
         405,
         "DELETE is not supported on /key",
-        "A key is missing",
+        "The path has no key",
     ),
     (
         "GET",
@@ -255,14 +255,14 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "",
         400,
         "limit=many",
-        "whole number",
+        "an integer",
     ),
     (
         "GET",
         "/key?prefix=a&limit=99999999999999999999",
         "",
         400,
-        "not a number in range",
+        "not an integer in the allowed range",
         "10000",
     ),
     (
@@ -270,7 +270,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "/key?prefix=a&after=b",
         "",
         400,
-        "does not begin with prefix",
+        "does not start with prefix",
         "last key of the previous",
     ),
     (
@@ -286,7 +286,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "/key?prefix=%zz",
         "",
         400,
-        "broken escape at byte 7",
+        "invalid percent escape at byte 7",
         "%25",
     ),
     (
@@ -294,7 +294,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "/key/a%2",
         "",
         400,
-        "broken escape at byte 1",
+        "invalid percent escape at byte 1",
         "two hexadecimal digits",
     ),
     (
@@ -319,7 +319,7 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "",
         400,
         "serializable=maybe",
-        "leave it out",
+        "omit the parameter",
     ),
     (
         "GET",
@@ -433,7 +433,14 @@ const MISTAKES: &[(&str, &str, &str, u16, &str, &str)] = &[
         "no check \"nonsense\"",
         "serializable_read",
     ),
-    ("GET", "/readyz?exclude=%f", "", 400, "broken escape", "%25"),
+    (
+        "GET",
+        "/readyz?exclude=%f",
+        "",
+        400,
+        "invalid percent escape",
+        "%25",
+    ),
 ];
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Clients that ask for much and take little: what they hold is bounded, and others are served.
+//! Tests clients that request a lot and read little. Their memory is bounded, and other clients are
+//! still served.
 
 use super::grpc::{channel, put};
 use super::{Served, http, service};

@@ -1,4 +1,4 @@
-//! The whole server over loopback, in front of a member of one.
+//! Tests the full server over loopback, in front of a one-member cluster.
 
 mod compaction;
 mod grpc;

@@ -1,4 +1,4 @@
-//! Settings that change while the server runs: by the file, without a restart, confirmed by digest.
+//! Tests that the settings file is reloaded without a restart, and that its digest confirms this.
 
 use super::Served;
 use super::grpc::{channel, put};

@@ -1,4 +1,5 @@
-//! Client and admin ports over TLS: who is served, who is not, and what each hears.
+//! Tests TLS on the client and admin ports: which clients are accepted, and which errors the others
+//! get.
 
 use super::super::{Running, serve};
 use super::Config;

@@ -1,9 +1,10 @@
-//! The memory that clients make this member hold, and who may make it hold more.
+//! Limits the memory that clients can make this member hold.
 //!
-//! A connection may hold as much as is left for all others. One that hoards gets half of the
-//! budget, and the next one a quarter. Many hoarders can still use it up, so there are two more
-//! rules. Every connection has a small allowance that does not depend on the others. And a request
-//! that finds no memory evicts the transfer that has been stalled for longest.
+//! A connection may hold as much as remains for all other connections. The first greedy connection
+//! gets half of the budget, and the next one a quarter. Many greedy connections can still exhaust
+//! it, so there are two more rules. Every connection has a small allowance that does not depend on
+//! the others. A request that finds no free memory evicts the transfer that has been stalled
+//! longest.
 
 mod stalls;
 

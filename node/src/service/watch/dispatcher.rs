@@ -1,9 +1,9 @@
-//! The thread that reads each new revision once and hands its events to the live watchers. It runs
-//! while there are streams, and keeps their time as well.
+//! The thread that reads each new revision once and delivers its events to the live watchers. It
+//! runs while there are streams, and also drives their timers.
 //!
-//! If a revision is too expensive to hand out, the watchers concerned fall behind and read it
-//! themselves, within their connection's budget. The events of a large group of watchers are held
-//! back briefly, so that several revisions share a response. Other groups do not wait for that.
+//! If a revision is too expensive to deliver, the affected watchers fall behind and read it
+//! themselves, within their connection's budget. The events for a large group of watchers are
+//! delayed briefly, so that several revisions share a response. Other groups are not delayed.
 
 use super::groups::Match;
 use super::types::{EventList, SharedEvent};

@@ -1,7 +1,8 @@
-//! All streams and watchers of a member, and where each stands.
+//! Tracks all streams and watchers of a member, and the position of each watcher.
 //!
-//! A watcher is *live*, and is handed every revision from its `next` on as the dispatcher reads it.
-//! Or it is *behind*, and a [`Replay`] in its stream's outbox stands for what it lacks.
+//! A watcher is either *live* or *behind*. A live watcher receives every revision from its `next`
+//! onward, as the dispatcher reads it. For a watcher that is behind, a [`Replay`] in its stream's
+//! outbox represents the missing revisions.
 
 use super::groups::{Groups, Match};
 use super::outbox::{Item, Outbox, Replay, Taken};

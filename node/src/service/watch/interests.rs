@@ -1,7 +1,7 @@
-//! Finds the watchers of a key without looking at the others.
+//! Finds the watchers of a key without scanning all watchers.
 //!
-//! An interval is filed under the prefix that all its keys share. Nearly all watched intervals are
-//! one key or one prefix, and for these every candidate is a match.
+//! A key range is indexed by the prefix that all its keys share. Nearly all watched ranges are one
+//! key or one prefix, and for these every candidate is a match.
 
 use bytes::Bytes;
 use quorate_kv::Interval;

@@ -1,6 +1,6 @@
-//! What a stream is to send, in order, and in bounded memory.
+//! The ordered queue of responses that a stream has yet to send. Its memory is bounded.
 //!
-//! Must not know: what a watcher wants.
+//! Must not know: which events a watcher wants.
 
 use super::types::WatchResponse;
 use crate::service::budget::{Held, SMALL_BYTES, Share};

@@ -1,7 +1,8 @@
-//! etcd's Watch service. A turn of the member only says that it has applied something; the
-//! `dispatcher` reads that and fills the `outbox` of each stream; a watcher that starts in the
-//! past, or whose client is slow, reads the history at its own pace (`replay`). `hub` knows who is
-//! where.
+//! etcd's Watch service.
+//!
+//! The member only signals that it has applied new revisions. The `dispatcher` reads them and fills
+//! the `outbox` of each stream. A watcher that starts at a past revision, or whose client is slow,
+//! reads the history at its own pace (`replay`). `hub` tracks the position of each watcher.
 
 use super::dispatcher::Dispatcher;
 use super::hub::{Hub, Next, Stream};

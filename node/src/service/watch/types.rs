@@ -1,4 +1,4 @@
-//! What a watcher asks for, and what its stream says.
+//! The request and response types of a watch.
 
 use bytes::Bytes;
 use quorate_kv::{Event, Interval, Revision};
