@@ -220,8 +220,8 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
         } => (
             Reason::WrongName,
             format!(
-                "its certificate is not issued for {}, but for [{}]; reissue it with the dialed host \
-                 in `subjectAltName`",
+                "its certificate is not issued for {}, but for [{}]; reissue it with the dialed \
+                 host in `subjectAltName`",
                 expected.to_str(),
                 presented.join(", ")
             ),
