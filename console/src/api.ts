@@ -35,7 +35,7 @@ export async function post(path: string, body: string, signal?: AbortSignal): Pr
   const response = await fetch(`v3/${path}`, { method: "POST", body, headers, signal }).catch(
     () => {
       throw new Error(
-        "This member does not answer. If you were changing something, it may have happened.",
+        "This member is not responding. If you were making a change, check whether it was applied.",
       );
     },
   );
@@ -43,7 +43,8 @@ export async function post(path: string, body: string, signal?: AbortSignal): Pr
   const said = await response.json();
   const { code, message } = said.message ? said : said.error;
   const refusal = new Refusal(code, message);
-  if (refusal.needsLogin) dispatchEvent(new Event("loggedout"));
+  // A request that was sent before the latest login says nothing about the new token.
+  if (refusal.needsLogin && bearer === token.get()) dispatchEvent(new Event("loggedout"));
   throw refusal;
 }
 

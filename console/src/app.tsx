@@ -3,36 +3,39 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Refusal, call, token } from "./api";
+import { clusterName, healthOf, loadCluster } from "./cluster";
 import { Keys } from "./keys";
 import { Leases, Locks } from "./leases";
 import { useChanges, useLoad, useTicks } from "./live";
 import { Members, Slow } from "./members";
+import { Overview } from "./overview";
 import { Badge, Dialog, Field, type Fields, Problem, Table, useQuestion } from "./parts";
 import { RightsContext, loadRights } from "./rights";
 import { useRoute } from "./route";
 import { Users } from "./users";
 
 const PAGES = {
+  overview: "Overview",
   keys: "Keys",
   leases: "Leases",
   locks: "Locks",
   members: "Members",
   users: "Users",
-  slow: "Slow",
+  slow: "Slow log",
 };
 const THEME = "quorate-theme";
 const PERMISSION_DENIED = 7;
 
 const SHORTCUTS = [
-  ["1 to 6", "Go to a page"],
-  ["t", "Go to the tree; then arrows, Page Up and Down, Home, End, Enter"],
+  ["1 to 7", "Go to a page"],
+  ["t", "Focus the key tree, then use the arrow keys, Page Up, Page Down, Home, End and Enter"],
   ["/", "Search"],
-  ["m", "Show an earlier moment"],
+  ["m", "View keys at an earlier time"],
   ["n", "New key"],
   ["e", "Edit the key"],
-  ["d", "Delete the key or folder"],
+  ["d", "Delete the key or prefix"],
   ["Ctrl+Enter", "Save"],
-  ["Escape", "Close a dialog, or leave a field"],
+  ["Escape", "Close a dialog or leave a field"],
 ];
 
 /** A shortcut belongs to its element: what is not offered has none. */
@@ -61,7 +64,13 @@ function App() {
   const [page, place] = useRoute();
   const [isLoggedOut, setLoggedOut] = useState(false);
   const { value: rights, error, reload } = useLoad(loadRights, [], useTicks(10_000));
-  const [changes, isLive] = useChanges(isLoggedOut ? [] : (rights?.reads ?? []));
+  // The overview polls, and a watch would only add noise to its chart of watchers.
+  const isWatching = !isLoggedOut && page !== "overview";
+  const [changes, isLive] = useChanges(isWatching ? (rights?.reads ?? []) : []);
+  const polled = useLoad(loadCluster, [], useTicks(1000) * Number(!isLoggedOut));
+  const cluster = polled.value;
+  const health = cluster && healthOf(cluster, polled.error);
+  const name = cluster ? clusterName(cluster.status) : "Quorate";
   const [ask, dialog] = useQuestion();
   useEffect(() => {
     const loggedOut = () => setLoggedOut(true);
@@ -71,7 +80,7 @@ function App() {
   // Authentication may have been switched off meanwhile.
   useEffect(() => setLoggedOut(false), [rights]);
   const title = PAGES[page as keyof typeof PAGES] ?? "Keys";
-  useEffect(() => void (document.title = `${title} · Quorate`), [title]);
+  useEffect(() => void (document.title = `${title} · ${name}`), [title, name]);
 
   const logIn = async ({ name, password }: Fields) => {
     token.forget();
@@ -86,12 +95,12 @@ function App() {
   };
   const help = () =>
     ask({
-      title: "Keyboard",
+      title: "Keyboard shortcuts",
       children: (
         <Table
           label="Shortcuts"
           rows={SHORTCUTS}
-          columns={{ Key: (it) => <kbd>{it[0]}</kbd>, Does: (it) => it[1] }}
+          columns={{ Key: (it) => <kbd>{it[0]}</kbd>, Action: (it) => it[1] }}
         />
       ),
     });
@@ -102,9 +111,15 @@ function App() {
   return (
     <>
       <header>
-        <span class="brand">
-          <img src="icon.svg" alt="" /> Quorate
-        </span>
+        <div class="brand">
+          <img src="icon.svg" alt="Quorate" />
+          <span class="cluster">{name}</span>
+          {health && (
+            <a class={`pill is-${health.tone}`} href="#/overview" title={health.detail}>
+              <span class="dot" /> {health.label}
+            </a>
+          )}
+        </div>
         <nav aria-label="Pages">
           {pages.map(([name, text], at) => (
             <a
@@ -117,14 +132,14 @@ function App() {
           ))}
         </nav>
         <div class="row">
-          {!isLive && <Badge tone="bad">not live</Badge>}
+          {isWatching && !isLive && <Badge tone="bad">reconnecting</Badge>}
           {rights?.is_read_only && <Badge tone="plain">read-only</Badge>}
           <span class="user">{rights?.user}</span>
           {rights?.is_auth_enabled && token.get() && <button onClick={logOut}>Log out</button>}
           {rights?.is_auth_enabled && !token.get() && (
             <button onClick={() => setLoggedOut(true)}>Log in</button>
           )}
-          <button aria-label="Switch between dark and light" onClick={switchTheme}>
+          <button aria-label="Switch between dark and light themes" onClick={switchTheme}>
             ◐
           </button>
           <button aria-label="Keyboard shortcuts" aria-keyshortcuts="?" onClick={help}>
@@ -135,10 +150,18 @@ function App() {
       <main>
         {rights ? (
           <RightsContext.Provider value={rights}>
-            {title === "Keys" && <Keys place={place} changes={changes} />}
+            {page === "overview" &&
+              (cluster && health ? (
+                <Overview cluster={cluster} health={health} />
+              ) : (
+                <div class="page">
+                  <Problem error={polled.error} />
+                </div>
+              ))}
+            {title === "Keys" && <Keys place={place} changes={changes} status={cluster?.status} />}
             {page === "leases" && <Leases />}
             {page === "locks" && <Locks changes={changes} />}
-            {page === "members" && <Members />}
+            {page === "members" && <Members {...polled} />}
             {page === "users" && <Users reloadRights={reload} />}
             {page === "slow" && <Slow />}
           </RightsContext.Provider>
@@ -147,7 +170,7 @@ function App() {
           !needsLogin && (
             <div class="page">
               <Problem error={error} />
-              <Members />
+              <Members {...polled} />
             </div>
           )
         )}

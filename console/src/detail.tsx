@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { type Rendered, type Stored, call, page, read, render, replace, within } from "./api";
-import { type Bytes, shown, toArray } from "./bytes";
+import { type Bytes, plainText, shown, toArray } from "./bytes";
 import { Editor } from "./editor";
 import { type Int, count, counted, int, leaseId, size } from "./format";
 import { CHANGED, History } from "./history";
@@ -10,6 +10,7 @@ import { useLoad } from "./live";
 import { Problem, useQuestion } from "./parts";
 import { useRights } from "./rights";
 import { go, keysLink } from "./route";
+import { Copy, saveFile } from "./save";
 import { Diff, Value, comparable } from "./value";
 
 interface Props {
@@ -49,8 +50,8 @@ export function KeyDetail({ of: key, rev, age }: Props) {
       verb: "Delete",
       children: (
         <>
-          <p>It can be restored from its history, until that is compacted.</p>
-          <Diff label="What will go" before={comparable(seen.value, rendered)} after="" />
+          <p>You can restore the key from its history until that history is compacted.</p>
+          <Diff label="Value to delete" before={comparable(seen.value, rendered)} after="" />
         </>
       ),
       async act() {
@@ -62,25 +63,28 @@ export function KeyDetail({ of: key, rev, age }: Props) {
       <a class="back" href={keysLink({ rev })}>
         ← All keys
       </a>
-      <h1 class="key">{shown(key, 1000)}</h1>
+      <div class="title">
+        <h1 class="key">{shown(key, 1000)}</h1>
+        <Copy what="key" text={() => plainText(key) ?? shown(key)} />
+      </div>
       <Problem error={error} />
       {stored && stored.value === undefined && (
-        <p class="note">This key {rev ? "did not exist then" : "does not exist"}.</p>
+        <p class="note">This key {rev ? "did not exist at this revision" : "does not exist"}.</p>
       )}
       {stored?.value !== undefined && (
         <>
           <p class="dim">
-            {size(stored.value.length)} · version {count(stored.version)} · written at{" "}
+            Value size {size(stored.value.length)} · version {count(stored.version)} · written at{" "}
             <a
               href={keysLink({ key, rev: stored.modRevision })}
-              title="A link to this key at this revision"
+              title="Link to this key at this revision"
             >
               revision {stored.modRevision}
             </a>
             {stored.lease && (
               <>
                 {" "}
-                · ends with <a href="#/leases">lease {leaseId(stored.lease)}</a>
+                · expires with <a href="#/leases">lease {leaseId(stored.lease)}</a>
               </>
             )}
           </p>
@@ -92,7 +96,7 @@ export function KeyDetail({ of: key, rev, age }: Props) {
             )}
             <button onClick={() => download(stored)}>Download</button>
             {mayChange && (
-              <button aria-keyshortcuts="d" onClick={() => remove(stored)}>
+              <button class="destructive" aria-keyshortcuts="d" onClick={() => remove(stored)}>
                 Delete
               </button>
             )}
@@ -108,17 +112,7 @@ export function KeyDetail({ of: key, rev, age }: Props) {
 }
 
 function download({ key, value }: Stored) {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(
-    new Blob([toArray(value!)], { type: "application/octet-stream" }),
-  );
-  link.download =
-    key
-      .slice(key.lastIndexOf("/") + 1)
-      .replace(/[^\w.-]/g, "_")
-      .slice(0, 100) || "value";
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+  saveFile(key.slice(key.lastIndexOf("/") + 1) || "value", [toArray(value!)]);
 }
 
 export function FolderDetail({ of: folder, rev, age }: Props) {
@@ -158,7 +152,9 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
             {int(keys) > PREVIEWED && <li>and {count(int(keys) - PREVIEWED)} more</li>}
           </ul>
           {!isGuarded && (
-            <p class="note">Keys that are written here before you confirm go as well.</p>
+            <p class="note">
+              Keys that are written under this prefix before you confirm will also be deleted.
+            </p>
           )}
         </>
       ),
@@ -190,8 +186,12 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
         </p>
       )}
       {mayChange && totals && (
-        <button aria-keyshortcuts="d" onClick={() => remove().catch(setFailure)}>
-          Delete folder
+        <button
+          class="destructive"
+          aria-keyshortcuts="d"
+          onClick={() => remove().catch(setFailure)}
+        >
+          Delete prefix
         </button>
       )}
       {dialog}

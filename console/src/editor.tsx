@@ -44,20 +44,22 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
   const toggle = () =>
     redraft(async () => {
       const other = draftOf(valueOf(draft), !draft.isHex);
-      if (other.isHex === draft.isHex) throw new Error("These bytes are not plain text.");
+      if (other.isHex === draft.isHex)
+        throw new Error("This value is not plain text, so it can only be edited as hex.");
       return other;
     });
   const upload = (file?: File) =>
     redraft(async () => {
       if (!file) return draft;
-      if (file.size > FILE_BYTES_MAX) throw new Error("No member accepts a value of this size.");
+      if (file.size > FILE_BYTES_MAX)
+        throw new Error("This file is too large. The console can load files of up to 16 MiB.");
       return draftOf(fromArray(new Uint8Array(await file.arrayBuffer())));
     });
 
   return (
     <Dialog
       title={props.stored ? `Edit ${shown(props.stored.key, 80)}` : "New key"}
-      verb={conflict ? "Save mine instead" : "Save"}
+      verb={conflict ? "Overwrite" : "Save"}
       act={save}
       close={props.close}
       isSticky={draft !== first}
@@ -65,15 +67,19 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
     >
       {props.stored?.value?.startsWith("k8s") && (
         <p class="note">
-          This is an object of Kubernetes. Change it with kubectl: what is saved here passes none of
-          the API server's checks.
+          This is a Kubernetes object. Use kubectl to change it, because saving here bypasses the
+          API server's validation.
         </p>
       )}
       {!props.stored && (
-        <Field label="Key (\xNN for any byte)" name="key" value={shown(props.prefix ?? "")} />
+        <Field
+          label="Key (use \xNN for arbitrary bytes)"
+          name="key"
+          value={shown(props.prefix ?? "")}
+        />
       )}
       <label>
-        {draft.isHex ? "Value, in hexadecimal" : "Value"}
+        {draft.isHex ? "Value in hexadecimal" : "Value"}
         <textarea
           rows={conflict ? 6 : 14}
           wrap="off"
@@ -87,7 +93,7 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
           Edit as {draft.isHex ? "text" : "hex"}
         </button>
         <label class="row">
-          From a file
+          Load from a file
           <input type="file" onChange={(event) => upload(event.currentTarget.files?.[0])} />
         </label>
       </div>
@@ -97,12 +103,12 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
           <p class="note bad" role="alert">
             Not saved:{" "}
             {conflict.theirs.value === undefined
-              ? "somebody has deleted this key meanwhile."
-              : `somebody has written this key, at revision ${conflict.theirs.modRevision}.`}{" "}
-            Saving again replaces their lines (−) by yours (+).
+              ? "another client has deleted this key."
+              : `another client wrote this key at revision ${conflict.theirs.modRevision}.`}{" "}
+            Overwrite replaces the stored value (−) with yours (+).
           </p>
           <Diff
-            label="Theirs and mine"
+            label="Stored value and your value"
             before={comparable(conflict.theirs.value)}
             after={comparable(conflict.mine)}
           />

@@ -17,8 +17,22 @@ export function size(value: Int): string {
   return `${(int(value) / 1024 ** power).toFixed(power ? 1 : 0)}\u00a0${unit}`;
 }
 
-/** In the reader's time zone, as 2026-01-31 14:30:00. */
-export const time = (unixMs: Int) => new Date(int(unixMs)).toLocaleString("sv");
+/** In the browser's time zone, as 2026-01-31 14:30:00 UTC or 2026-01-31 15:30:00 +01:00. */
+export function time(unixMs: Int): string {
+  const offset = -new Date(int(unixMs)).getTimezoneOffset();
+  const iso = (ms: number) => new Date(ms).toISOString();
+  const zone = (offset < 0 ? "-" : "+") + iso(Math.abs(offset) * 60_000).slice(11, 16);
+  const local = iso(int(unixMs) + offset * 60_000)
+    .slice(0, 19)
+    .replace("T", " ");
+  return `${local} ${offset ? zone : "UTC"}`;
+}
+
+/** The same, without the date if that is today. */
+export function clock(unixMs: Int): string {
+  const text = time(unixMs);
+  return text.startsWith(time(Date.now()).slice(0, 10)) ? text.slice(11) : text;
+}
 
 export function duration(ms: number): string {
   const s = Math.max(0, Math.floor(ms / 1000));

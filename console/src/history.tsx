@@ -22,7 +22,7 @@ const PAGE = 20;
 const CHANGES_MAX = 10_000;
 
 export const CHANGED =
-  "Somebody has changed this meanwhile. Nothing was done: cancel, and look again.";
+  "Another client changed the data after this dialog opened, so your change was not applied. Cancel and try again.";
 
 async function readable(key: Bytes, revision: number, signal?: AbortSignal) {
   const stored = await read(key, revision, signal);
@@ -54,7 +54,7 @@ export function History({ of: key, age }: { of: Bytes; age: number }) {
       isWide: true,
       children: (
         <>
-          <p>The old value is written as a new revision. The present one stays in the history.</p>
+          <p>The old value is written as a new revision. The current value stays in the history.</p>
           <Diff label="What will change" before={now.text} after={then.text} />
         </>
       ),
@@ -72,13 +72,13 @@ export function History({ of: key, age }: { of: Bytes; age: number }) {
       <Table
         label="Changes"
         rows={changes}
-        empty="No change of this key is known."
+        empty="This key has no recorded changes."
         columns={{
           Revision: (it) => <a href={keysLink({ key, rev: readAt(it) })}>{it.revision}</a>,
           Time: (it) => time(it.unix_ms),
-          By: (it) => it.author,
-          Change: (it) => ["deleted", "created"][int(it.version)] ?? "changed",
-          Size: (it) => (it.version ? size(it.value_bytes) : ""),
+          Author: (it) => it.author,
+          Change: (it) => ["deleted", "created"][int(it.version)] ?? "updated",
+          "Value size": (it) => (it.version ? size(it.value_bytes) : ""),
           Actions: (it) => (
             <div class="row">
               {int(it.revision) > compacted && (
@@ -100,11 +100,14 @@ export function History({ of: key, age }: { of: Bytes; age: number }) {
       />
       {shownChange && <Made of={key} change={shownChange} />}
       {changes?.length === limit && limit < CHANGES_MAX && (
-        <button onClick={() => setLimit(Math.min(limit * 5, CHANGES_MAX))}>Older changes</button>
+        <button onClick={() => setLimit(Math.min(limit * 5, CHANGES_MAX))}>
+          Show older changes
+        </button>
       )}
       {compacted > 0 && (
         <p class="dim">
-          Compacted at revision {count(compacted)}: what was replaced before that is gone.
+          Compacted at revision {count(compacted)}. Values that were replaced before then are no
+          longer available.
         </p>
       )}
       {dialog}
@@ -122,7 +125,7 @@ function Made({ of: key, change }: { of: Bytes; change: Change }) {
   useEffect(() => void element.current?.scrollIntoView({ block: "nearest" }), [value]);
   return (
     <div ref={element}>
-      <h3>What revision {revision} did</h3>
+      <h3>Changes in revision {revision}</h3>
       <Problem error={error} />
       {value && <Diff label="Difference" before={value[0].text} after={value[1].text} />}
     </div>

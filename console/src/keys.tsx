@@ -3,10 +3,12 @@
 import { useState } from "preact/hooks";
 import { call } from "./api";
 import { type Bytes, typed } from "./bytes";
+import type { Status } from "./cluster";
 import { FolderDetail, KeyDetail } from "./detail";
 import { Editor } from "./editor";
 import { type Int, int } from "./format";
 import { Field, fieldsOf, useQuestion } from "./parts";
+import { RecentChanges } from "./recent";
 import { useRights } from "./rights";
 import { type Place, go, keysLink } from "./route";
 import { type Query, Search } from "./search";
@@ -25,14 +27,24 @@ async function revisionOf(moment: string): Promise<number> {
     return "";
   });
   const ago_ms = agoMs !== undefined && /^(ago)?$/.test(rest) ? Math.max(1, Math.ceil(agoMs)) : 0;
-  const unix_ms = /^\d{4}-/.test(moment) ? Date.parse(moment.replace(" ", "T")) : NaN;
+  const unix_ms = /^\d{4}-/.test(moment)
+    ? Date.parse(
+        moment
+          .replace(" ", "T")
+          .replace(/ ?UTC$/, "Z")
+          .replace(" ", ""),
+      )
+    : NaN;
   if (!ago_ms && !(unix_ms > 0))
-    throw new Error(`“${moment}” is not a moment. Write it as one of the examples.`);
+    throw new Error(
+      `“${moment}” is not a duration, a time or a revision. Use one of the formats above.`,
+    );
   const request = ago_ms ? { ago_ms } : { unix_ms };
   return int((await call<{ revision: Int }>("history/revision", request)).revision);
 }
 
-export function Keys({ place, changes }: { place: Place; changes: number }) {
+export function Keys(props: { place: Place; changes: number; status?: Status }) {
+  const { place, changes, status } = props;
   const { key, folder, rev = 0 } = place;
   const { mayCreate } = useRights();
   const [search, setSearch] = useState<{ query?: Query; count: number }>({ count: 0 });
@@ -48,11 +60,11 @@ export function Keys({ place, changes }: { place: Place; changes: number }) {
   };
   const travel = () =>
     ask({
-      title: "Show an earlier moment",
+      title: "View keys at an earlier time",
       verb: "Show",
       children: (
         <Field
-          label="How long ago (10m, 2h), a time (2026-01-31 14:30), or a revision"
+          label="How long ago (10m, 2h), a local time (2026-01-31 14:30), or a revision"
           name="moment"
         />
       ),
@@ -62,14 +74,15 @@ export function Keys({ place, changes }: { place: Place; changes: number }) {
     <div class={`keys ${key ? "has-key" : ""}`}>
       {rev > 0 && (
         <p class="note past">
-          You are looking at revision {rev}. <a href={keysLink({ key, folder })}>Back to now</a>
+          You are viewing revision {rev}.{" "}
+          <a href={keysLink({ key, folder })}>Return to the latest revision</a>
         </p>
       )}
       <section class="side" aria-label="All keys">
         <div class="row">
           <h1 class="grows">Keys</h1>
           <button aria-keyshortcuts="m" onClick={travel}>
-            Earlier…
+            View earlier…
           </button>
           {mayCreate && !rev && (
             <button aria-keyshortcuts="n" onClick={() => setCreating(true)}>
@@ -78,12 +91,7 @@ export function Keys({ place, changes }: { place: Place; changes: number }) {
           )}
         </div>
         <form role="search" onSubmit={find} onReset={() => setSearch({ count: search.count })}>
-          <input
-            name="prefix"
-            aria-label="Begins with"
-            placeholder="Begins with"
-            autocapitalize="none"
-          />
+          <input name="prefix" aria-label="Prefix" placeholder="Prefix" autocapitalize="none" />
           <input
             name="text"
             aria-label="Contains"
@@ -92,7 +100,7 @@ export function Keys({ place, changes }: { place: Place; changes: number }) {
             autocapitalize="none"
           />
           <label class="row">
-            <input name="values" type="checkbox" /> In values too
+            <input name="values" type="checkbox" /> Search values too
           </label>
           <div class="actions">
             {search.query && <button type="reset">Clear</button>}
@@ -105,16 +113,18 @@ export function Keys({ place, changes }: { place: Place; changes: number }) {
           <Tree place={place} age={age} open={openFolders} />
         )}
       </section>
-      <section class="detail" aria-label="Details">
+      <section class={`detail ${key || folder ? "" : "is-idle"}`} aria-label="Details">
         {key ? (
           <KeyDetail key={key} of={key} rev={rev} age={age} />
         ) : folder ? (
           <FolderDetail key={folder} of={folder} rev={rev} age={age} />
         ) : (
-          <p class="dim">
-            Choose a key to see its value and its history. Press <kbd>?</kbd> for the keyboard's
-            shortcuts.
-          </p>
+          <>
+            <p class="dim">
+              Select a key to see its value and history. Press <kbd>?</kbd> for keyboard shortcuts.
+            </p>
+            {status && !rev && <RecentChanges status={status} />}
+          </>
         )}
       </section>
       {isCreating && (

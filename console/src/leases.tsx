@@ -60,7 +60,10 @@ export function Leases() {
       toType: "revoke",
       children: (
         <>
-          <p>Its {counted(lease.key_count, "key")} will be deleted, and its owner is not told.</p>
+          <p>
+            This deletes the {counted(lease.key_count, "key")} attached to the lease. The client
+            that holds the lease keeps running.
+          </p>
           <KeysOf lease={lease} />
         </>
       ),
@@ -73,7 +76,7 @@ export function Leases() {
       <Table
         label="Leases"
         rows={value && (value.leases ?? [])}
-        empty="No leases here. A key that has one is deleted when its owner stops renewing it."
+        empty="There are no leases. A key that is attached to a lease is deleted when the lease expires."
         columns={{
           Lease: (it) => <code>{leaseId(it.id)}</code>,
           Remaining: (it) =>
@@ -81,19 +84,20 @@ export function Leases() {
               "unknown"
             ) : (
               <div class="row">
-                <meter
-                  aria-label="Share that remains"
-                  max={int(it.ttl) * 1000}
-                  value={remaining(it)}
-                />
+                <meter aria-label="Time remaining" max={int(it.ttl) * 1000} value={remaining(it)} />
                 <span role="timer">{duration(remaining(it))}</span>
               </div>
             ),
-          Granted: (it) => duration(int(it.ttl) * 1000),
+          TTL: (it) => duration(int(it.ttl) * 1000),
           Keys: (it) => <KeysOf lease={it} />,
           Actions:
             !!value?.leases?.some((it) => it.is_revocable) &&
-            ((it) => it.is_revocable && <button onClick={() => revoke(it)}>Revoke</button>),
+            ((it) =>
+              it.is_revocable && (
+                <button class="destructive" onClick={() => revoke(it)}>
+                  Revoke
+                </button>
+              )),
         }}
       />
       <div class="row">
@@ -146,13 +150,16 @@ export function Locks({ changes }: { changes: number }) {
   const [ask, dialog] = useQuestion();
   const release = (name: Bytes, [holder, next]: Claim[]) =>
     ask({
-      title: `Take ${shown(name, 80)} from its holder`,
+      title: `Release ${shown(name, 80)}`,
       verb: "Release",
       toType: "release",
       children: (
         <p>
-          {holder.author || "Its holder"} is not stopped, and may go on working as if it held the
-          lock. {next ? `${next.author || "The next"} gets it at once.` : "Nobody waits for it."}
+          The holder{holder.author && `, ${holder.author},`} keeps running and may act as if it
+          still held the lock.{" "}
+          {next
+            ? "The next client in the queue acquires it immediately."
+            : "No other client is waiting."}
         </p>
       ),
       async act() {
@@ -165,29 +172,29 @@ export function Locks({ changes }: { changes: number }) {
     <div class="page">
       <h1>Locks and elections</h1>
       <Problem error={error} />
-      {value?.locks.length === 0 && (
-        <p class="dim">Nobody holds a lock or stands in an election.</p>
-      )}
+      {value?.locks.length === 0 && <p class="dim">There are no locks or elections.</p>}
       {value?.locks.map(([name, queue]) => (
         <>
           <div class="row">
-            <h2 class="key">{shown(name, 200) || "(no name)"}</h2>
+            <h2 class="key">{shown(name, 200) || "(empty name)"}</h2>
             <span class="dim grows">{count(queue.length - 1)} waiting</span>
             {mayChangeKey(queue[0].key) && (
-              <button onClick={() => release(name, queue)}>Release</button>
+              <button class="destructive" onClick={() => release(name, queue)}>
+                Release
+              </button>
             )}
           </div>
           <Table
-            label={`Queue of ${shown(name, 200)}`}
+            label={`Queue for ${shown(name, 200)}`}
             rows={queue.slice(0, SHOWN_MAX)}
             columns={{
-              Place: (it) =>
+              Position: (it) =>
                 it === queue[0] ? (
-                  <Badge tone="good">holds</Badge>
+                  <Badge tone="good">holder</Badge>
                 ) : (
-                  `waits, no. ${queue.indexOf(it)}`
+                  `#${queue.indexOf(it)} in queue`
                 ),
-              Who: (it) => it.author,
+              Client: (it) => it.author,
               Since: (it) => time(it.unix_ms),
               Key: (it) => <KeyLink of={it.key} />,
             }}
@@ -195,7 +202,7 @@ export function Locks({ changes }: { changes: number }) {
         </>
       ))}
       {value?.isCut && (
-        <p class="note">There are more than are shown here. Look for the others among the keys.</p>
+        <p class="note">Some locks are not shown. You can find their keys on the Keys page.</p>
       )}
       {dialog}
     </div>

@@ -1,61 +1,56 @@
 // How the cluster is: its members, what its operator does, and the requests that took long.
 
+import { useState } from "preact/hooks";
 import { bytes, call } from "./api";
-import { type Int, count, counted, duration, int, size, time } from "./format";
-import { useLoad, useTicks } from "./live";
-import { Badge, KeyLink, Problem, Table } from "./parts";
+import { Backup } from "./backup";
+import {
+  type Cluster,
+  type Condition,
+  type Member,
+  OPERATOR_STALE_MS,
+  explained,
+  isReachable,
+  lagOf,
+  memberName,
+} from "./cluster";
+import { type Int, count, duration, int, size, time } from "./format";
+import { type Loaded, useLoad, useTicks } from "./live";
+import { Badge, KeyLink, Problem, Table, useQuestion } from "./parts";
+import { useRights } from "./rights";
+import { Copy } from "./save";
 
-interface Member {
-  id: string;
-  name: string;
-  role: string;
-  leader: boolean;
-  client_urls: string[];
-  matched_index: number | null;
-  last_contact_ms: number | null;
-  connected: boolean | null;
+/** The subject of each condition, and what True and False mean for it. */
+const CONDITIONS: Record<string, [subject: string, ifTrue: string, ifFalse: string]> = {
+  Available: ["Service", "available", "unavailable"],
+  QuorumHealthy: ["Quorum", "healthy", "unhealthy"],
+  Ready: ["Members", "ready", "not ready"],
+  Reconciling: ["Changes", "in progress", "idle"],
+  Stalled: ["Operator", "blocked", "not blocked"],
+  StorageReady: ["Storage", "ready", "not ready"],
+  TLSReady: ["TLS", "ready", "not ready"],
+};
+
+function ConditionState({ type, status, reason }: Condition) {
+  if (reason === "Disabled") return <Badge tone="plain">disabled</Badge>;
+  const isGood = status === (/Reconciling|Stalled/.test(type) ? "False" : "True");
+  const text = status === "Unknown" ? "unknown" : CONDITIONS[type]?.[status === "True" ? 1 : 2];
+  return (
+    <Badge tone={isGood ? "good" : type === "Reconciling" ? "plain" : "bad"}>
+      {text ?? status}
+    </Badge>
+  );
 }
 
-/** As GET /status has it. */
-interface Status {
-  name: string;
-  version: string;
-  role: string;
-  member_id: string;
-  term: number;
-  commit_index: number;
-  applied_index: number;
-  revision: number;
-  compact_revision: number;
-  keys: number;
-  db_size_bytes: number;
-  db_size_in_use_bytes: number;
-  quota_bytes: number | null;
-  disk_bytes: number;
-  disk_free_bytes: number;
-  errors: string[];
-  members: Member[];
-}
-
-/** As a KvCluster has it. */
-interface Operator {
-  phase?: string;
-  members?: { memberId?: string; lag?: number; state: string }[];
-  conditions?: { type: string; status: string; reason: string; message: string }[];
-}
-
-/** An operator speaks at least once a minute. */
-const STALE_MS = 150_000;
-const CONTACT_MS_MAX = 2000;
-
-async function loadOverview(signal: AbortSignal) {
-  type Answer = { status: string; operator_status?: string; operator_status_age_ms?: Int };
-  const answer = await call<Answer>("inspect/overview", {}, signal);
-  return {
-    status: JSON.parse(answer.status) as Status,
-    operator: JSON.parse(answer.operator_status ?? "null") as Operator | null,
-    ageMs: int(answer.operator_status_age_ms),
-  };
+function Urls({ of, what }: { of: string[]; what: string }) {
+  return (
+    <ul>
+      {of.map((url) => (
+        <li>
+          <code>{url}</code> <Copy what={what} text={() => url} />
+        </li>
+      ))}
+    </ul>
+  );
 }
 
 function Fact(props: { name: string; children: string; used?: number; of?: number | null }) {
@@ -78,8 +73,10 @@ function Fact(props: { name: string; children: string; used?: number; of?: numbe
   );
 }
 
-export function Members() {
-  const { value, error } = useLoad(loadOverview, [], useTicks(1000));
+export function Members({ value, error, reload }: Loaded<Cluster>) {
+  const { mayManage } = useRights();
+  const [isBackingUp, setBackingUp] = useState(false);
+  const [ask, dialog] = useQuestion(reload);
   if (!value)
     return (
       <div class="page">
@@ -87,106 +84,123 @@ export function Members() {
         <Problem error={error} />
       </div>
     );
-  const { status, operator, ageMs } = value;
+  const { status, operator, operatorAgeMs: ageMs } = value;
   const isOwn = (member: Member) => member.id === status.member_id;
-  const isReached = (it: Member) =>
-    isOwn(it) || (it.connected && (it.last_contact_ms ?? 0) <= CONTACT_MS_MAX);
-  const lag = (member: Member) => {
-    if (isOwn(member)) return status.commit_index - status.applied_index;
-    if (member.matched_index !== null) return status.commit_index - member.matched_index;
-    const told = operator?.members?.find((it) => it.memberId === member.id.padStart(16, "0"));
-    return ageMs < STALE_MS ? told?.lag : undefined;
-  };
   const consoleOf = ({ client_urls }: Member) =>
     client_urls.find((url) => /^https?:\/\//.test(url));
-  const isGood = (it: { type: string; status: string }) =>
-    it.status === (/Reconciling|Stalled/.test(it.type) ? "False" : "True");
+  const isLeader = status.role === "leader";
+  const transfer = (to: Member) =>
+    ask({
+      title: `Make ${to.name} the leader`,
+      verb: "Transfer leadership",
+      children: <p>{status.name} becomes a follower. Requests may be delayed briefly.</p>,
+      act: () =>
+        call("maintenance/transfer-leadership", { targetID: String(BigInt(`0x${to.id}`)) }),
+    });
   return (
-    <div class="page">
-      <h1>Members</h1>
+    <div class="page members">
+      <div class="row">
+        <h1 class="grows">Members</h1>
+        {mayManage && <button onClick={() => setBackingUp(true)}>Download a backup</button>}
+      </div>
       <Problem error={error} />
       {status.errors.map((text) => (
-        <p class="note bad">{text}</p>
+        <p class="note bad">{explained(text)}</p>
       ))}
       <Table
         label="Members"
-        rows={status.members.toSorted((a, b) => a.name.localeCompare(b.name))}
-        empty="This node has not joined a cluster."
+        rows={status.members}
+        empty="This member has not joined a cluster."
         columns={{
-          Name: (it) =>
-            isOwn(it) ? (
-              <b>{it.name} (this one)</b>
-            ) : consoleOf(it) ? (
-              <a href={`${consoleOf(it)}/console/#/members`}>{it.name}</a>
+          Name: (it) => (
+            <>
+              {isOwn(it) ? (
+                <b>{it.name} (this member)</b>
+              ) : consoleOf(it) ? (
+                <a href={`${consoleOf(it)}/console/#/members`}>{it.name}</a>
+              ) : (
+                memberName(it)
+              )}
+              <p class="dim">
+                <code>{it.id}</code> <Copy what="member ID" text={() => it.id} />
+              </p>
+            </>
+          ),
+          Role: (it) =>
+            it.leader ? (
+              <Badge tone="good">leader</Badge>
+            ) : it.role === "voter" ? (
+              "follower"
             ) : (
-              it.name || "not started"
+              it.role
             ),
-          ID: (it) => <code>{it.id}</code>,
-          Role: (it) => (it.leader ? <Badge tone="good">leader</Badge> : it.role),
-          Contact: (it) => (isReached(it) ? "yes" : <Badge tone="bad">lost</Badge>),
-          Lag: (it) => {
-            const entries = lag(it);
-            return entries === undefined
-              ? "known to the leader"
-              : entries > 0
-                ? `behind by ${count(entries)}`
-                : "caught up";
-          },
+          Status: (it) =>
+            isReachable(value, it) ? "reachable" : <Badge tone="bad">unreachable</Badge>,
+          Lag: (it) => lagOf(value, it),
+          "Client URL": (it) => <Urls of={it.client_urls} what="client URL" />,
+          "Peer URL": (it) => <Urls of={it.peer_urls} what="peer URL" />,
+          Actions:
+            mayManage &&
+            isLeader &&
+            status.members.length > 1 &&
+            ((it) =>
+              !it.leader &&
+              it.role === "voter" &&
+              isReachable(value, it) && <button onClick={() => transfer(it)}>Make leader</button>),
         }}
       />
+      {!isLeader && (
+        <p class="dim">
+          Open the leader's console to see the exact lag{mayManage && " or to transfer leadership"}.
+        </p>
+      )}
       <h2>This member</h2>
       <dl>
         <Fact name="Keys">{count(status.keys)}</Fact>
         <Fact name="Revision">{`${count(status.revision)}${status.compact_revision > 0 ? `, compacted at ${count(status.compact_revision)}` : ""}`}</Fact>
         <Fact name="Quota" used={status.db_size_in_use_bytes} of={status.quota_bytes}>
-          {`${size(status.db_size_in_use_bytes)} of ${status.quota_bytes ? size(status.quota_bytes) : "no limit"}`}
+          {`${size(status.db_size_in_use_bytes)} used${status.quota_bytes ? ` of ${size(status.quota_bytes)}` : ", no limit"}`}
         </Fact>
         <Fact name="Disk" used={status.disk_bytes - status.disk_free_bytes} of={status.disk_bytes}>
-          {`${size(status.disk_free_bytes)} free of ${size(status.disk_bytes)}`}
+          {`${size(status.disk_bytes - status.disk_free_bytes)} used of ${size(status.disk_bytes)}`}
         </Fact>
-        <Fact name="Term">{count(status.term)}</Fact>
-        <Fact name="Version">{status.version}</Fact>
+        <Fact name="Raft term">{count(status.term)}</Fact>
+        <Fact name="Quorate version">{status.version}</Fact>
       </dl>
       <h2>Operator</h2>
       {operator ? (
-        <p class={ageMs < STALE_MS ? "dim" : "note bad"}>
-          {operator.phase}, as it said {duration(ageMs)} ago.
-          {ageMs >= STALE_MS && " Check that it runs."}
+        <p class={ageMs < OPERATOR_STALE_MS ? "dim" : "note bad"}>
+          Phase: {operator.phase}. The operator last reported {duration(ageMs)} ago.
+          {ageMs >= OPERATOR_STALE_MS && " Check that it is running."}
         </p>
       ) : (
-        <p class="dim">No operator has spoken to this member since it started.</p>
+        <p class="dim">No operator has reported to this member since it started.</p>
       )}
       <Table
         label="Conditions"
         rows={operator?.conditions}
         columns={{
-          Condition: (it) => it.type,
-          Status: (it) => (
-            <Badge
-              tone={
-                isGood(it)
-                  ? "good"
-                  : /Reconciling/.test(it.type) || it.reason === "Disabled"
-                    ? "plain"
-                    : "bad"
-              }
-            >
-              {it.status}
-            </Badge>
-          ),
-          Reason: (it) => it.reason,
+          Check: (it) => CONDITIONS[it.type]?.[0] ?? it.type,
+          State: (it) => <ConditionState {...it} />,
           Message: (it) => it.message,
+          Condition: (it) => (
+            <span class="dim small">
+              {it.type}={it.status} ({it.reason})
+            </span>
+          ),
         }}
       />
+      {isBackingUp && <Backup status={status} close={() => setBackingUp(false)} />}
+      {dialog}
     </div>
   );
 }
 
 const PHASES = {
-  check_us: "checks",
+  check_us: "validation",
   room_us: "waiting for memory",
   quorum_us: "quorum and apply",
-  read_us: "reading",
+  read_us: "reading values",
 };
 
 type Phase = keyof typeof PHASES;
@@ -209,13 +223,14 @@ export function Slow() {
       <Problem error={error} />
       {value && (
         <p class="dim">
-          The last {counted(value.requests?.length, "request")} to this member that took more than{" "}
-          {count(value.threshold_ms)} ms.
+          This member keeps the last 100 requests that took more than {count(value.threshold_ms)}{" "}
+          ms.
         </p>
       )}
       <Table
         label="Slow requests"
-        rows={value?.requests}
+        rows={value && (value.requests ?? [])}
+        empty="There have been no slow requests."
         columns={{
           Time: (it) => time(it.unix_ms),
           Request: (it) => (
@@ -224,8 +239,8 @@ export function Slow() {
               {it.error && <Badge tone="bad">{it.error}</Badge>}
             </>
           ),
-          By: (it) => it.caller,
-          Took: (it) => ms(total(it)),
+          Client: (it) => it.caller,
+          Duration: (it) => ms(total(it)),
           Phases: (it) => (
             <>
               <div class="bar">

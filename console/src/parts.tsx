@@ -8,14 +8,14 @@ import { keysLink } from "./route";
 type Children = { children?: ComponentChildren };
 
 const REMEDIES: [RegExp, string][] = [
-  [/compacted/, "That part of the history is gone. Choose a later moment."],
-  [/future revision/, "The store has not come so far."],
+  [/compacted/, "Choose a later time or revision."],
+  [/future revision/, "The cluster has not reached that revision."],
   [
     /no leader|timed out|leader changed/,
-    "A change may have happened all the same. See Members for who is missing.",
+    "If you were making a change, it may still have been applied. Check the Members page for unreachable members.",
   ],
-  [/permission denied/, "Ask for a role that allows it."],
-  [/too large|bytes of JSON/, "Store less, or raise --max-request-bytes."],
+  [/permission denied/, "Ask an administrator for a role with this permission."],
+  [/too large|bytes of JSON/, "Use a smaller value, or raise --max-request-bytes."],
   [/space exceeded/, "Delete keys and compact, or raise the quota."],
 ];
 

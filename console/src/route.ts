@@ -30,7 +30,7 @@ export function useRoute(): [page: string, Place] {
   const field = (name: string) => percentDecoded(hash.match(`[?&]${name}=([^&]*)`)?.[1] ?? "");
   const rev = Math.min(Math.max(0, parseInt(field("rev")) || 0), Number.MAX_SAFE_INTEGER);
   return [
-    hash.match(/^#\/(\w+)/)?.[1] ?? "keys",
+    hash.match(/^#\/(\w+)/)?.[1] ?? (hash.includes("?") ? "keys" : "overview"),
     { key: field("key"), folder: field("folder"), rev },
   ];
 }

@@ -82,49 +82,58 @@ export function Rows<R extends Row>(props: {
   };
   const isCursorInSight = at >= first && at < first + inSight.length;
   return (
-    <div
-      ref={list}
-      class="rows"
-      role="tree"
-      tabIndex={0}
-      aria-label={props.label}
-      aria-keyshortcuts="t"
-      aria-activedescendant={isCursorInSight ? "cursor" : undefined}
-      onScroll={measure}
-      onKeyDown={pressed}
-    >
-      <div
-        role="none"
-        style={{ height: `${rows.length * ROW_PX}px`, paddingTop: `${first * ROW_PX}px` }}
-      >
-        {inSight.map((row, place) => {
-          const { child } = row;
-          const clicked = () => {
-            setCursor({ at: first + place, on: identity(row) });
-            activate(row);
-          };
-          return (
-            <div
-              key={identity(row)}
-              id={first + place === at ? "cursor" : undefined}
-              role="treeitem"
-              aria-level={row.depth + 1}
-              aria-expanded={child?.is_folder ? !!row.isOpen : undefined}
-              aria-selected={!!child && props.isChosen(child)}
-              style={{ paddingLeft: `${Math.min(row.depth, INDENT_MAX) * 14 + 6}px` }}
-              onClick={clicked}
-            >
-              <span class="key">
-                {child ? shown(child.key.slice(row.parent.length), 200) || "(no name)" : "Loading…"}
-              </span>
-              <span class="dim">
-                {child?.is_folder && `${child.is_partial ? "≥" : ""}${count(child.keys)}`}
-              </span>
-              <span class="dim">{child && size(child.bytes)}</span>
-            </div>
-          );
-        })}
+    <>
+      <div class="columns" aria-hidden="true">
+        <span class="grows">Name</span>
+        <span>Keys</span>
+        <span>On disk</span>
       </div>
-    </div>
+      <div
+        ref={list}
+        class="rows"
+        role="tree"
+        tabIndex={0}
+        aria-label={props.label}
+        aria-keyshortcuts="t"
+        aria-activedescendant={isCursorInSight ? "cursor" : undefined}
+        onScroll={measure}
+        onKeyDown={pressed}
+      >
+        <div
+          role="none"
+          style={{ height: `${rows.length * ROW_PX}px`, paddingTop: `${first * ROW_PX}px` }}
+        >
+          {inSight.map((row, place) => {
+            const { child } = row;
+            const clicked = () => {
+              setCursor({ at: first + place, on: identity(row) });
+              activate(row);
+            };
+            return (
+              <div
+                key={identity(row)}
+                id={first + place === at ? "cursor" : undefined}
+                role="treeitem"
+                aria-level={row.depth + 1}
+                aria-expanded={child?.is_folder ? !!row.isOpen : undefined}
+                aria-selected={!!child && props.isChosen(child)}
+                style={{ paddingLeft: `${Math.min(row.depth, INDENT_MAX) * 14 + 6}px` }}
+                onClick={clicked}
+              >
+                <span class="key">
+                  {child
+                    ? shown(child.key.slice(row.parent.length), 200) || "(empty name)"
+                    : "Loading…"}
+                </span>
+                <span class="dim">
+                  {child?.is_folder && `${child.is_partial ? "≥" : ""}${count(child.keys)}`}
+                </span>
+                <span class="dim">{child && size(child.bytes)}</span>
+              </div>
+            );
+          })}
+        </div>
+      </div>
+    </>
   );
 }

@@ -60,12 +60,12 @@ export function Search({ query, place }: { query: Query; place: Place }) {
           {counted(rows.length, "key")} found
           {!found.isDone && found.next && (
             <>
-              , up to <span class="key">{shown(found.next.replace(/\0$/, ""), 40)}</span>
+              , searched up to <span class="key">{shown(found.next.replace(/\0$/, ""), 40)}</span>
             </>
           )}
         </span>
         {!found.isDone && (
-          <button onClick={() => setRunning(!isRunning)}>{isRunning ? "Stop" : "Search on"}</button>
+          <button onClick={() => setRunning(!isRunning)}>{isRunning ? "Stop" : "Continue"}</button>
         )}
       </div>
       <Problem error={error} />

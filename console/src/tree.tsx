@@ -98,7 +98,7 @@ export function Tree(props: { place: Place; age: number; open: Set<Bytes> }) {
   });
 
   if (error && !rows[0]?.child) return <Problem error={error} />;
-  if (!rows.length) return <p class="dim">There are no keys here that you may read.</p>;
+  if (!rows.length) return <p class="dim">There are no keys that you can read.</p>;
   return (
     <>
       <Problem error={error} />

@@ -23,7 +23,9 @@ function described([start, end]: Span): string {
   if (start <= "\0" && !end) return "all keys";
   if (end === `${start}\0`) return shown(start);
   if (end === prefixEnd(start)) return `${shown(start)}*`;
-  return end ? `${shown(start)} to before ${shown(end)}` : `${shown(start)} and all after it`;
+  return end
+    ? `from ${shown(start)} up to, but not including, ${shown(end)}`
+    : `${shown(start)} and all later keys`;
 }
 
 function spanOf({ key, range_end }: Permission): Span {
@@ -59,7 +61,7 @@ const addUser: Question = {
     <>
       <Field label="Name" name="name" />
       <Field
-        label="Password (none for a user with a certificate)"
+        label="Password (leave empty for certificate-only login)"
         name="password"
         type="password"
         isOptional
@@ -78,7 +80,7 @@ const addRole: Question = {
 };
 
 const setPassword = (name: string): Question => ({
-  title: `New password of ${name}`,
+  title: `Change the password for ${name}`,
   verb: "Change",
   children: <Field label="Password" name="password" type="password" />,
   act: ({ password }) => change("user/changepw", { name, password }),
@@ -101,13 +103,13 @@ const grantRole = (user: string, roles: string[]): Question => ({
 });
 
 const permit = (name: string): Question => ({
-  title: `Give ${name} a permission`,
-  verb: "Permit",
+  title: `Add a permission to ${name}`,
+  verb: "Add",
   children: (
     <>
       <Field label="Key, or a prefix followed by *" name="keys" />
       <label>
-        To
+        Access{" "}
         <select name="permType">
           {Object.entries(ACCESS).map(([value, text]) => (
             <option value={value}>{text}</option>
@@ -145,7 +147,7 @@ export function Users({ reloadRights }: { reloadRights(): void }) {
       {spans.map((span) => (
         <li>{described(span)}</li>
       ))}
-      {!spans.length && <li>nothing</li>}
+      {!spans.length && <li>no keys</li>}
     </ul>
   );
   return (
@@ -155,9 +157,9 @@ export function Users({ reloadRights }: { reloadRights(): void }) {
         <All reloadRights={reloadRights} />
       ) : (
         <>
-          <h2>You may read</h2>
+          <h2>You can read</h2>
           {list(rights.reads)}
-          <h2>You may write</h2>
+          <h2>You can write</h2>
           {list(rights.writes)}
         </>
       )}
@@ -172,6 +174,7 @@ function All({ reloadRights }: { reloadRights(): void }) {
   const offer = (text: string, question: Question) =>
     mayManage && (
       <button
+        class={text === "Delete" ? "destructive" : undefined}
         aria-label={text.length > 1 ? undefined : question.title}
         onClick={() => ask(question)}
       >
@@ -182,21 +185,21 @@ function All({ reloadRights }: { reloadRights(): void }) {
     value!.users
       .filter((it) => it.roles.includes(role))
       .map((it) => it.name)
-      .join(", ") || "nobody";
+      .join(", ") || "none";
   const grantable = (has: string[]) =>
     [...new Set([...value!.roles.map((it) => it.name), "root"])].filter((it) => !has.includes(it));
   const switchAuth = isOn
     ? takeAway(
         "Disable authentication",
         "disable",
-        "Whoever reaches a member will be able to read and change everything.",
+        "Any client that can connect to a member will be able to read and change all data.",
         "disable",
         {},
       )
     : takeAway(
         "Enable authentication",
         "enable",
-        "Every client that is no user will be refused, this page too until you log in. There must be a user root with the role root.",
+        "All clients, including this console, will have to log in. A user named root with the root role must exist first.",
         "enable",
         {},
       );
@@ -204,7 +207,8 @@ function All({ reloadRights }: { reloadRights(): void }) {
     <>
       <div class="row">
         <span class="grows">
-          Authentication is <Badge tone={isOn ? "good" : "bad"}>{isOn ? "on" : "off"}</Badge>
+          Authentication is{" "}
+          <Badge tone={isOn ? "good" : "bad"}>{isOn ? "enabled" : "disabled"}</Badge>
         </span>
         {offer(isOn ? "Disable" : "Enable", switchAuth)}
       </div>
@@ -229,7 +233,7 @@ function All({ reloadRights }: { reloadRights(): void }) {
                     takeAway(
                       `Revoke ${role} from ${name}`,
                       name,
-                      "It loses what only this role permits.",
+                      "The user loses all permissions that only this role grants.",
                       "user/revoke",
                       { name, role },
                     ),
@@ -244,13 +248,13 @@ function All({ reloadRights }: { reloadRights(): void }) {
               <div class="row">
                 {grantable(roles).length > 0 &&
                   offer("Grant a role", grantRole(name, grantable(roles)))}
-                {offer("Password", setPassword(name))}
+                {offer("Change password", setPassword(name))}
                 {offer(
                   "Delete",
                   takeAway(
                     `Delete the user ${name}`,
                     name,
-                    "Its clients are refused at once.",
+                    "Requests from this user will be rejected immediately.",
                     "user/delete",
                     { name },
                   ),
@@ -280,7 +284,7 @@ function All({ reloadRights }: { reloadRights(): void }) {
                       takeAway(
                         `Revoke ${described(spanOf(it))} from ${role}`,
                         role,
-                        `This role is held by ${holders(role)}.`,
+                        `Users with this role: ${holders(role)}.`,
                         "role/revoke",
                         { role, key: it.key, range_end: it.range_end },
                       ),
@@ -293,13 +297,13 @@ function All({ reloadRights }: { reloadRights(): void }) {
             mayManage &&
             (({ name: role }) => (
               <div class="row">
-                {role !== "root" && offer("Permit", permit(role))}
+                {role !== "root" && offer("Add permission", permit(role))}
                 {offer(
                   "Delete",
                   takeAway(
                     `Delete the role ${role}`,
                     role,
-                    `It is held by ${holders(role)}.`,
+                    `Users with this role: ${holders(role)}.`,
                     "role/delete",
                     { role },
                   ),
@@ -309,7 +313,10 @@ function All({ reloadRights }: { reloadRights(): void }) {
         }}
       />
       {value?.isCut && (
-        <p class="note">Only the first {SHOWN_MAX} are shown. The command line lists all.</p>
+        <p class="note">
+          Only the first {SHOWN_MAX} are shown. To list all, run <code>quorate user list</code> or{" "}
+          <code>quorate role list</code>.
+        </p>
       )}
       {dialog}
     </>

@@ -2,8 +2,10 @@
 
 import { useMemo, useState } from "preact/hooks";
 import type { Rendered } from "./api";
-import { type Bytes, hexDump, plainText, toText, visible } from "./bytes";
+import { type Bytes, hexDump, plainText, toHex, toText, visible } from "./bytes";
 import { counted, size } from "./format";
+import { Copy } from "./save";
+import { highlighted } from "./syntax";
 
 /** More is laid out only on request, since that takes long. */
 const TEXT_MAX = 32 << 10;
@@ -33,10 +35,12 @@ export function Value({ value, rendered }: { value: Bytes; rendered: Rendered })
   const view = chosen && views[chosen] !== undefined ? chosen : best;
   const max = isWhole ? Infinity : view === "Hex" ? HEX_MAX : TEXT_MAX;
   const all = views[view]!;
-  const laidOut = useMemo(
-    () => (view === "Hex" ? hexDump : visible)(all.slice(0, max)),
-    [all, view, max],
-  );
+  const laidOut = useMemo(() => {
+    const part = all.slice(0, max);
+    if (view === "Hex") return hexDump(part);
+    const hasSyntax = (view === "JSON" || view === "YAML") && part.length <= TEXT_MAX;
+    return hasSyntax ? highlighted(visible(part), view) : visible(part);
+  }, [all, view, max]);
   return (
     <>
       <div class="views" role="group" aria-label="Show as">
@@ -50,8 +54,9 @@ export function Value({ value, rendered }: { value: Bytes; rendered: Rendered })
           </button>
         ))}
         {rendered.kind && <span class="dim">Kubernetes {rendered.kind}</span>}
+        <Copy what="value" text={() => (view === "Hex" ? toHex(all) : all)} />
       </div>
-      {rendered.problem && <p class="note">Not decoded: {rendered.problem}.</p>}
+      {rendered.problem && <p class="note">The value could not be decoded: {rendered.problem}.</p>}
       <pre class={view === "Hex" ? "" : "wraps"} tabIndex={0} role="group" aria-label="Value">
         {laidOut || <span class="dim">(empty)</span>}
       </pre>
@@ -107,7 +112,7 @@ export function Diff({ label, before, after }: { label: string; before: string; 
       isNear(at) ? [line] : isNear(at - 1) ? [[" ", "…"]] : [],
     );
   }, [before, after]);
-  if (!lines.length) return <p class="dim">Both read the same.</p>;
+  if (!lines.length) return <p class="dim">There are no differences.</p>;
   const cut = (text: string) => visible(text.length > 2000 ? `${text.slice(0, 2000)}…` : text);
   return (
     <pre class="diff wraps" tabIndex={0} role="group" aria-label={label}>

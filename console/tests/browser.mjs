@@ -69,7 +69,7 @@ export class Reader {
     this.page
       .getByRole("treeitem")
       .filter({ has: this.page.getByText(name, { exact: true }).and(this.page.locator(".key")) });
-  shows = (text) => this.role("group", "Value").getByText(text).waitFor();
+  shows = (text) => this.role("group", "Value").getByText(text).first().waitFor();
   closed = () => this.page.locator("dialog").waitFor({ state: "detached" });
 
   async press(...keys) {

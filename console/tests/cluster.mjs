@@ -118,6 +118,26 @@ export class Store {
   }
 }
 
+/** Writes and reads keys at a varying rate while `action` runs. */
+export async function underLoad(store, action) {
+  let isOver = false;
+  const client = async (id) => {
+    for (let at = 0; !isOver; at++) {
+      const key = `shop/carts/${1000 * id + (at % 200)}`;
+      await store.put(key, JSON.stringify({ items: at }));
+      for (let reads = 0; reads <= id; reads++) await store.get(key);
+      await pause(50 + 30 * Math.sin(Date.now() / 5000));
+    }
+  };
+  const clients = Promise.allSettled([1, 2].map(client));
+  try {
+    await action();
+  } finally {
+    isOver = true;
+    await clients;
+  }
+}
+
 /** Three members under `quorate up`, which plays their operator. */
 export async function up(port, first = {}) {
   const manifest = join(scratch, `${port}.yaml`);

@@ -3,7 +3,7 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { Reader, linkTo } from "./browser.mjs";
-import { program, scratch, up } from "./cluster.mjs";
+import { program, scratch, underLoad, until, up } from "./cluster.mjs";
 import { pod } from "./kubernetes.mjs";
 
 const inRepository = (path) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
@@ -64,7 +64,8 @@ async function fill(store) {
 
 export async function takePictures(browser) {
   await ofTerminal(browser);
-  const [store] = (await up(2379)).members;
+  const { members } = await up(2379);
+  const [store] = members;
   await fill(store);
   for (const [look, suffix] of [
     [["dark", 1400], ""],
@@ -86,12 +87,12 @@ export async function takePictures(browser) {
     await reader.open(linkTo(CONFIG));
     await reader.click("Diff");
     await reader.role("group", "Difference").waitFor();
-    await take("key", "What revision");
+    await take("key", "Changes in revision");
     await reader.open(linkTo("/registry/pods/shop/web-0"));
     await take("kubernetes", "created");
     for (const [page, text] of [
       ["leases", "shop/workers/2"],
-      ["locks", "waits"],
+      ["locks", "in queue"],
       ["members", "AllReady"],
       ["users", "read and write"],
       ["slow", "quorum and apply"],
@@ -105,5 +106,36 @@ export async function takePictures(browser) {
     await store.put("shop/config/search", "engine: exact\nfuzzy: true");
     await reader.click("Save");
     await take("conflict", "Not saved");
+    await reader.page.close();
   }
+  await ofOverview(browser, members);
+}
+
+/** Records about a minute of load, with a leader change in the middle. */
+async function ofOverview(browser, members) {
+  const [store] = members;
+  await store.logIn("root");
+  const readers = { overview: ["dark", 1400], "overview-phone": ["light", 400] };
+  for (const [name, look] of Object.entries(readers)) {
+    const viewport = { width: look[1], height: look[1] > 400 ? 900 : 800 };
+    readers[name] = await Reader.at(browser, store.origin, look, { viewport });
+    await readers[name].open("overview");
+    await readers[name].logIn("root");
+    await readers[name].page.mouse.move(0, 0);
+  }
+  const began = Date.now();
+  const recorded = (seconds) => until("enough samples", () => Date.now() > began + seconds * 1000);
+  await underLoad(store, async () => {
+    await recorded(30);
+    const states = await Promise.all(members.map((it) => it.status()));
+    const leader = members[states.findIndex((it) => it.role === "leader")];
+    const { member_id } = states.find((it) => it.role === "follower");
+    await leader.logIn("root");
+    await leader.call("maintenance/transfer-leadership", {
+      targetID: String(BigInt(`0x${member_id}`)),
+    });
+    await recorded(54);
+    for (const [name, reader] of Object.entries(readers))
+      await reader.page.screenshot({ path: picture(name) });
+  });
 }

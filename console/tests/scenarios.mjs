@@ -2,12 +2,13 @@
 // and ends with an audit of the page.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { linkTo } from "./browser.mjs";
-import { base64, until } from "./cluster.mjs";
+import { LOOKS, linkTo } from "./browser.mjs";
+import { base64, program, underLoad, until } from "./cluster.mjs";
 import { pod } from "./kubernetes.mjs";
 
 const numbered = (prefix, count) =>
@@ -32,6 +33,24 @@ const tryToWrite = (reader) =>
     reader.fetch("PUT", "/key/a", { value: "" }),
     reader.fetch("DELETE", "/key/a"),
   ]);
+
+/** Audits the open page in both themes and at both widths, which is faster than four runs. */
+async function auditEveryLook(reader) {
+  for (const [colorScheme, width] of LOOKS) {
+    await reader.page.emulateMedia({ colorScheme });
+    await reader.page.setViewportSize({ width, height: 800 });
+    await reader.audit();
+  }
+}
+
+/** A figure in the legend of a chart; NaN while there is none. */
+const figure = async (reader, chart, at = 0) =>
+  parseFloat(
+    (await reader.role("region", chart).locator("b").nth(at).textContent()).replace(/[≤>,]/g, ""),
+  );
+
+const rolesOf = (cluster) =>
+  Promise.all(cluster.members.map(async (it) => (await it.status()).role));
 
 export const withoutUsers = {
   async "an empty store says so, and shows its first key when that comes"({ reader, store }) {
@@ -134,7 +153,7 @@ export const withoutUsers = {
     await reader.click("Save");
     await reader.see("Not saved");
     await reader.fill(/^Key/, "app/free");
-    await reader.click("Save mine instead");
+    await reader.click("Overwrite");
     await reader.shows("grün");
     assert.equal((await store.get("taken")).text, "theirs");
   },
@@ -149,7 +168,7 @@ export const withoutUsers = {
     await reader.closed();
     await reader.shows("new");
     assert.equal((await store.get("a")).lease, lease);
-    await reader.see("ends with");
+    await reader.see("expires with");
   },
 
   async "of two people who edit one key, neither overwrites the other unseen"({
@@ -176,10 +195,10 @@ export const withoutUsers = {
     await edit(reader, "common\nada again");
     await reader.click("Save");
     await reader.closed();
-    await other.click("Save mine instead");
+    await other.click("Overwrite");
     await other.page.locator("del", { hasText: "ada again" }).waitFor();
     assert.equal((await store.get("a")).text, "common\nada again");
-    await other.click("Save mine instead");
+    await other.click("Overwrite");
     await reader.shows("bob");
   },
 
@@ -192,7 +211,7 @@ export const withoutUsers = {
     await edit(reader, "mine");
     await store.remove("a");
     await reader.press("Escape", "Escape", "Control+Enter");
-    await reader.see("somebody has deleted this key");
+    await reader.see("another client has deleted this key");
     assert.equal(await store.get("a"), undefined);
   },
 
@@ -216,9 +235,9 @@ export const withoutUsers = {
     await reader.click("New key");
     await reader.fill(/^Key/, key.toString("hex").replace(/../g, "\\x$&"));
     await reader
-      .field("From a file")
+      .field("Load from a file")
       .setInputFiles({ name: "value", mimeType: "application/octet-stream", buffer: value });
-    await reader.see("Value, in hexadecimal");
+    await reader.see("Value in hexadecimal");
     await reader.click("Save");
     await reader.see("1.0 MiB · version 1");
     await reader.page.reload();
@@ -240,7 +259,7 @@ export const withoutUsers = {
     await reader.open("keys");
     await reader.click("New key");
     await reader.fill(/^Key/, "a");
-    await reader.field("From a file").setInputFiles({
+    await reader.field("Load from a file").setInputFiles({
       name: "value",
       mimeType: "text/plain",
       buffer: Buffer.alloc(1_700_000, "a line\n".padStart(500)),
@@ -285,7 +304,7 @@ export const withoutUsers = {
     await reader.role("group", "What will change").waitFor();
     await store.put("a", "3");
     await reader.click("Restore");
-    await reader.see("Somebody has changed this meanwhile");
+    await reader.see("Another client changed the data");
     assert.equal((await store.get("a")).text, "3");
   },
 
@@ -296,7 +315,7 @@ export const withoutUsers = {
     await reader.open(linkTo("a"));
     await reader.see("Compacted at revision");
     await reader.open(`keys?rev=${gone}`);
-    await reader.see("That part of the history is gone");
+    await reader.see("Choose a later time or revision");
   },
 
   async "the whole tree is shown at an earlier revision, where nothing can be changed"({
@@ -307,10 +326,10 @@ export const withoutUsers = {
     await store.remove("old/key");
     await store.put("new/key", "");
     await reader.open("keys");
-    await reader.click("Earlier…");
+    await reader.click("View earlier…");
     await reader.fill("How long ago", "last week");
     await reader.click("Show");
-    await reader.see("is not a moment");
+    await reader.see("is not a duration, a time or a revision");
     await reader.fill("How long ago", then);
     await reader.click("Show");
     await reader.row("old/").click();
@@ -318,7 +337,7 @@ export const withoutUsers = {
     await reader.row("key").click();
     await reader.shows("then");
     await reader.isNotOffered("Edit", "Delete", "New key");
-    await reader.follow("Back to now");
+    await reader.follow("Return to the latest revision");
     await reader.see("This key does not exist");
   },
 
@@ -355,12 +374,12 @@ export const withoutUsers = {
       ["", "blue", "0 keys"],
       ["", "red", "2 keys"],
     ]) {
-      await reader.fill("Begins with", prefix);
+      await reader.fill("Prefix", prefix);
       await reader.fill("Contains", text);
       await reader.click("Search");
       await reader.see(`${found} found`);
     }
-    await reader.field("In values").check();
+    await reader.field("Search values").check();
     await reader.click("Search");
     await reader.see("3 keys found");
     await reader.audit();
@@ -373,14 +392,14 @@ export const withoutUsers = {
     await reader.open("keys");
     await reader.fill("Contains", "k");
     await reader.press("Enter");
-    await reader.see("1,000 keys found, up to k00999");
+    await reader.see("1,000 keys found, searched up to k00999");
     await reader.page.route("**/search", () => {}, { times: 1 });
-    await Promise.all([reader.page.waitForRequest("**/search"), reader.click("Search on")]);
+    await Promise.all([reader.page.waitForRequest("**/search"), reader.click("Continue")]);
     await Promise.all([
       reader.page.waitForEvent("requestfailed", (it) => it.url().endsWith("search")),
       reader.click("Stop"),
     ]);
-    await reader.click("Search on");
+    await reader.click("Continue");
     await reader.see("1,200 keys found");
   },
 
@@ -391,13 +410,13 @@ export const withoutUsers = {
     await store.putAll([...numbered("a/", 12), "a", "a0"]);
     await reader.open("keys");
     await reader.row("a/").click();
-    await reader.click("Delete folder");
+    await reader.click("Delete prefix");
     await reader.see("and 4 more");
     await store.put("a/late", "");
     await reader.confirm("a/", "Delete all");
-    await reader.see("Somebody has changed this meanwhile");
+    await reader.see("Another client changed the data");
     await reader.click("Cancel");
-    await reader.click("Delete folder");
+    await reader.click("Delete prefix");
     await reader.see("Delete 13 keys");
     await reader.confirm("a/", "Delete all");
     await reader.row("a/").waitFor({ state: "detached" });
@@ -406,12 +425,12 @@ export const withoutUsers = {
 
   async "a lease counts down, and goes when it expires"({ reader, store }) {
     await reader.open("leases");
-    await reader.see("No leases here");
+    await reader.see("There are no leases");
     await store.put("short", "", await store.grant(8));
     const seconds = async () => parseInt(await reader.role("timer").textContent());
     const first = await seconds();
     await until("less remains", async () => (await seconds()) < first);
-    await reader.see("No leases here");
+    await reader.see("There are no leases");
   },
 
   async "a lease is revoked after a preview of its keys"({ reader, store }) {
@@ -420,7 +439,7 @@ export const withoutUsers = {
     await reader.click("Revoke");
     await reader.role("link", "worker/7").waitFor();
     await reader.confirm("revoke", "Revoke");
-    await reader.see("No leases here");
+    await reader.see("There are no leases");
     assert.equal(await store.get("worker/7"), undefined);
   },
 
@@ -430,7 +449,7 @@ export const withoutUsers = {
       await store.claim("deploy"),
       await store.claim("deploy"),
     ];
-    const holder = reader.page.getByRole("row").filter({ hasText: "holds" });
+    const holder = reader.page.getByRole("row").filter({ hasText: "holder" });
     await reader.open("locks");
     await reader.see("2 waiting");
     await holder.getByText(keys[0]).waitFor();
@@ -441,10 +460,10 @@ export const withoutUsers = {
 
   async "members are shown with their leader, their lag and the disk"({ reader }) {
     await reader.open("members");
-    await reader.see("free of");
+    await reader.see("used of");
     await until(
       "all have caught up",
-      async () => (await reader.page.getByText("caught up", { exact: true }).count()) === 3,
+      async () => (await reader.page.getByText("none", { exact: true }).count()) === 3,
     );
     assert.equal(await reader.page.getByText("leader", { exact: true }).count(), 1);
   },
@@ -457,22 +476,22 @@ export const withoutUsers = {
     process.kill(hanging, "SIGSTOP");
     try {
       await cluster.members[roles.indexOf("leader")].put("a", "");
-      await reader.see(/^lost$/);
-      await reader.see("behind by");
+      await reader.see(/^unreachable$/);
+      await reader.see(/^\d+ entr(y|ies)$/);
     } finally {
       process.kill(hanging, "SIGCONT");
     }
-    await reader.miss(/^lost$/);
+    await reader.miss(/^unreachable$/);
   },
 
   async "what the operator does and awaits is shown"({ reader, cluster }) {
     await reader.open("members");
     await reader.see("AllReady");
     cluster.configure({ paused: true });
-    await reader.see("Paused, as it said");
+    await reader.see("Phase: Paused");
     await reader.role("table", "Conditions").getByText("spec.paused").first().waitFor();
     cluster.configure();
-    await reader.see("Running, as it said");
+    await reader.see("Phase: Running");
   },
 
   async "slow requests are shown with their phases"({ reader, store }) {
@@ -494,10 +513,10 @@ export const withoutUsers = {
     await reader.click("Add a role");
     await reader.fill("Name", "writer");
     await submit("Add");
-    await within("Roles", "writer").getByText("Permit").click();
+    await within("Roles", "writer").getByText("Add permission").click();
     await reader.fill("Key, or a prefix", "app/*");
     await reader.role("combobox").selectOption("read and write");
-    await submit("Permit");
+    await submit("Add");
     await reader.see("read and write app/*");
     await reader.click("Add a user");
     await reader.fill("Name", "eve");
@@ -508,7 +527,7 @@ export const withoutUsers = {
     await reader.audit();
     assert.deepEqual((await store.call("auth/user/get", { name: "eve" })).roles, ["writer"]);
     await within("Roles", "writer").getByText("Delete").click();
-    await reader.see("It is held by eve");
+    await reader.see("Users with this role: eve");
     await reader.confirm("writer", "Delete");
     await reader.closed();
     await within("Users", "eve").getByText("Delete").click();
@@ -529,7 +548,7 @@ export const withoutUsers = {
     await reader.press("Control+a", "n", "e", "w", "Control+Enter");
     await reader.closed();
     assert.equal((await store.get("b/2")).text, "new");
-    await reader.press("4");
+    await reader.press("5");
     await reader.see("This member");
     await reader.press("?");
     await reader.see("Go to a page");
@@ -545,7 +564,7 @@ export const withoutUsers = {
       );
     await reader.open("keys");
     assert.equal(await isDark(), look[0] === "dark");
-    await reader.click("Switch between dark and light");
+    await reader.click("Switch between dark and light themes");
     await reader.page.reload();
     await reader.see("There are no keys");
     assert.equal(await isDark(), look[0] !== "dark");
@@ -554,11 +573,11 @@ export const withoutUsers = {
   async "a page that loses its member says so, and catches up afterwards"({ reader, store }) {
     await reader.page.route("**/watch", (route) => route.abort());
     await reader.open("keys");
-    await reader.see("not live");
+    await reader.see("reconnecting");
     await store.put("missed", "");
     await reader.page.unroute("**/watch");
     await reader.row("missed").waitFor();
-    await reader.miss("not live");
+    await reader.miss("reconnecting");
   },
 
   async "markup, scripts and bytes that are no text are only ever shown"({ reader, store }) {
@@ -589,6 +608,7 @@ export const withoutUsers = {
       ["leases", "onerror"],
       ["locks", "onerror"],
       ["slow", "onerror"],
+      ["overview", "onerror"],
     ]) {
       await reader.open(page);
       await reader.see(part);
@@ -680,7 +700,7 @@ export const withoutUsers = {
         (await fetch(`${store.origin}/console/v3/auth/disable`, { method: "POST" })).status === 403,
     );
     for (const [page, part] of [
-      ["leases", "Granted"],
+      ["leases", "TTL"],
       ["users", "No users"],
       [linkTo("a"), "written at"],
     ]) {
@@ -723,6 +743,98 @@ export const withoutUsers = {
         ).ok,
     );
   },
+
+  async "the console opens on an overview, whose charts follow a load"({ reader, store }) {
+    await underLoad(store, async () => {
+      await reader.page.goto(`${store.origin}/console/`);
+      await reader.see("All 3 members are reachable");
+      await reader.role("banner").getByText("example", { exact: true }).waitFor();
+      await reader.role("region", "Recent changes").getByText("shop/carts/").first().waitFor();
+      for (const [chart, at] of [
+        ["Requests per second", 0],
+        ["Requests per second", 1],
+        ["Latency, 99th percentile", 0],
+        ["Revisions per second", 0],
+        ["Database size", 0],
+      ])
+        await until(`a figure for ${chart}`, async () => (await figure(reader, chart, at)) > 0);
+      await auditEveryLook(reader);
+    });
+    await store.put("last", "");
+    await store.remove("last");
+    const latest = reader.role("region", "Recent changes").getByRole("listitem").first();
+    await latest.filter({ hasText: /^lastdeleted by 127.*\d:\d\d (UTC|[+-]\d)/ }).waitFor();
+  },
+
+  async "the overview follows a leader change"({ reader, cluster }) {
+    const roles = await rolesOf(cluster);
+    const [old, follower] = [roles.indexOf("leader"), roles.indexOf("follower")];
+    const member = (text) =>
+      reader.role("region", "Members").getByRole("listitem").filter({ hasText: text });
+    reader.origin = cluster.members[follower].origin;
+    await reader.open("overview");
+    await member("leader").getByText(`example-${old}`).waitFor();
+    const before = await until("a first sample", () => figure(reader, "Leader changes"));
+    const hanging = cluster.pidOf(old);
+    process.kill(hanging, "SIGSTOP");
+    try {
+      await member("unreachable").getByText(`example-${old}`).waitFor();
+      await auditEveryLook(reader);
+      await member("leader")
+        .filter({ hasNotText: `example-${old}` })
+        .waitFor();
+      await reader.role("link", "Degraded").waitFor();
+      await until(
+        "the change is counted",
+        async () => (await figure(reader, "Leader changes")) > before,
+      );
+      await reader.page.locator(".plot .event").first().waitFor({ state: "attached" });
+    } finally {
+      process.kill(hanging, "SIGCONT");
+    }
+    await reader.role("link", "Healthy").waitFor();
+  },
+
+  async "the members page saves a backup and transfers leadership"({ reader, cluster }) {
+    const leader =
+      cluster.members[
+        await until("one leader", async () => {
+          const roles = await rolesOf(cluster);
+          return (
+            roles.filter((it) => it === "leader").length === 1 && String(roles.indexOf("leader"))
+          );
+        })
+      ];
+    reader.origin = leader.origin;
+    await reader.open("members");
+    await reader.click("Download a backup");
+    const [download] = await Promise.all([
+      reader.page.waitForEvent("download"),
+      reader.click("Download"),
+    ]);
+    execFileSync(program, ["snapshot", "status", await download.path()]);
+    await reader.closed();
+    await reader.click("Make leader");
+    await reader.click("Transfer leadership");
+    await reader.closed();
+    assert.equal((await leader.status()).role, "follower");
+  },
+
+  async "a value has colors and can be copied, and a time has its zone"({ another, store }) {
+    const reader = await another(store.origin, {
+      timezoneId: "Asia/Kolkata",
+      permissions: ["clipboard-read", "clipboard-write"],
+    });
+    await store.put("a", '{"port":8080}');
+    await reader.open(linkTo("a"));
+    await reader.page.locator("pre .literal", { hasText: "8080" }).waitFor();
+    await reader.see(/:\d\d \+05:30$/);
+    await reader.click("Text");
+    await reader.click("Copy value");
+    await reader.see("Copied");
+    assert.equal(await reader.page.evaluate("navigator.clipboard.readText()"), '{"port":8080}');
+    return reader;
+  },
 };
 
 /** With auth on: `root`, `viewer`, who reads all, and `ada`, who reads app/ and writes app/ada/. */
@@ -746,7 +858,7 @@ export const withUsers = {
     await reader.logIn("ada");
     await reader.row("app/").waitFor();
     assert.equal(
-      (await reader.row("hidden/").count()) + (await reader.role("link", "Slow").count()),
+      (await reader.row("hidden/").count()) + (await reader.role("link", "Slow log").count()),
       0,
     );
     await reader.open(linkTo("app/shared"));
@@ -784,6 +896,20 @@ export const withUsers = {
     await login.waitFor({ state: "detached" });
     await reader.click("Save");
     await reader.shows("long work");
+  },
+
+  async "the overview lists only changes that the user may read"({ reader, store }) {
+    await store.putAll(["app/shared", "hidden/together"]);
+    for (const key of numbered("hidden/", 10)) await store.put(key, "");
+    await reader.open("overview");
+    await reader.logIn("ada");
+    const recent = reader.role("region", "Recent changes");
+    await recent.getByText("app/shared").first().waitFor();
+    assert.doesNotMatch(await recent.textContent(), /hidden/);
+    assert.doesNotMatch(await recent.getByRole("listitem").first().textContent(), /more/);
+    await reader.follow("Members");
+    await reader.see("used of");
+    await reader.isNotOffered("Download a backup", "Make leader");
   },
 
   async "a certificate is a login"({ another, certificate }) {

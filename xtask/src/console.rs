@@ -1,5 +1,5 @@
-//! `cargo xtask console`: the web console is built with npm, and tried in Chromium. What comes of
-//! it is committed, so that `cargo build` needs neither.
+//! `cargo xtask console`: builds the web console with npm and tests it in Chromium. The bundle is
+//! committed, so `cargo build` needs neither tool.
 
 use anyhow::Result;
 use quorate_support::shell;
@@ -13,21 +13,21 @@ pub struct Options {
 
 #[derive(clap::Subcommand)]
 pub enum Command {
-    /// Checks types and format, and that the committed bundle is what the sources make.
+    /// Checks types and formatting, and that the committed bundle matches the sources.
     Check,
-    /// Drives the console of real clusters in Chromium, each scenario in one of four looks.
+    /// Runs the browser scenarios against real clusters, each in one theme and at one width.
     Test {
-        /// Each scenario in dark and light, at 400 and 1400 pixels.
+        /// Run each scenario in both themes, at 400 and 1400 pixels.
         #[arg(long)]
         all: bool,
-        /// Write the pictures of docs/pictures anew.
+        /// Regenerate the screenshots in docs/pictures.
         #[arg(long)]
         pictures: bool,
-        /// Only scenarios whose name contains this.
+        /// Run only the scenarios whose name contains this text.
         #[arg(default_value = "")]
         only: String,
     },
-    /// Measures page and member with ten million keys.
+    /// Measures the console and the member with ten million keys.
     Large,
 }
 

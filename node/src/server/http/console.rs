@@ -1,8 +1,8 @@
-//! The web console: its files, and the door for its calls.
+//! Serves the web console's static files and routes its API calls.
 //!
-//! The page is a client like any other. It calls the JSON gateway, under `/console/v3/`, as the
-//! user who has logged in, and so can do nothing that this user could not do without it. Its
-//! sources are in `console/`; `cargo xtask console` makes the files here.
+//! The console is an ordinary client. It calls the JSON gateway under `/console/v3/` as the
+//! logged-in user, so it has exactly that user's permissions. Its sources are in `console/`, and
+//! `cargo xtask console` builds the files that this module embeds.
 //! Must not know: what the page shows.
 
 use super::gateway;
@@ -73,9 +73,9 @@ pub async fn answer(
     let (context, path) = (&connection.context, head.uri.path());
     if context.settings.console() == Console::Off || !context.config.gateway {
         return Err(Problem::missing(
-            "the console is switched off",
-            "Start this member with --console=on or --console=read-only, and with its JSON gateway; \
-             on Kubernetes, set spec.console.",
+            "the console is disabled",
+            "Start this member with --console=on or --console=read-only, and keep the JSON \
+             gateway enabled. On Kubernetes, set spec.console.",
         ));
     }
     if let Some(route) = path.strip_prefix("/console").and_then(gateway::route) {
