@@ -10,7 +10,7 @@ fn main() -> std::process::ExitCode {
             std::process::ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("crd: the definition cannot be written as YAML: {error}");
+            eprintln!("crd: cannot write the CRD as YAML: {error}");
             std::process::ExitCode::FAILURE
         }
     }

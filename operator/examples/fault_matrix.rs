@@ -1,7 +1,7 @@
-//! Prints the fault matrix as the document `docs/fault-matrix.md`, or, with `--proofs`, one line
-//! for each test that must fail while a bug lives: hazard, bug, test.
+//! Prints the fault matrix as `docs/fault-matrix.md`. With `--proofs`, prints one line (hazard,
+//! bug, test) for each test that must fail while an injected bug is enabled.
 //!
-//! `cargo xtask fix` writes the document, CI compares it, `cargo xtask faults` runs the proofs.
+//! `cargo xtask fix` writes the document, CI compares it, and `cargo xtask faults` runs the proofs.
 
 // The kinds of seeds are for rows to come as well.
 #[allow(dead_code, reason = "the same file serves the tests")]
@@ -12,19 +12,22 @@ use rows::{HAZARDS, ROWS, Row, SEEDS, Seed, Test};
 
 const HEAD: &str = "# The fault matrix
 
-What can go wrong between an operator and its clusters, by the numbers of the hazard catalogue, and the test that provokes it.
-This file is generated from `operator/src/tests/matrix/rows.rs`: run `cargo xtask fix`.
+This page lists the numbered hazards that can affect the operator and its clusters, and the tests that trigger them.
+It is generated from `operator/src/tests/matrix/rows.rs` by `cargo xtask fix`.
 
-- **Guard** is what keeps the hazard from doing harm; **missed by** is what happens when that guard is taken out. A name there is a
-  planted bug (`operator/injected-bugs.txt`): `cargo xtask faults` builds a copy of the operator with all of them, lets one live at a
-  time, and demands that the test beside it fails. Where none stands, the guard is in the node or in the shape of the code.
-- **Seed** is the first history that finds the bug as well, `plan` of the planner's model and `pass` on Kubernetes. To see one:
-  `QUORATE_PLAN_SEED=7 cargo test -p quorate-operator cluster_converges`, or
+- **Guard** is the mechanism that prevents the harm.
+- **Injected bug** names a patch in `operator/injected-bugs.txt` that disables the guard. `cargo xtask faults` builds a copy of the
+  operator with all patches, enables one at a time, and checks that the corresponding test fails. A dash means that the guard is in
+  the node or in the structure of the code.
+- **Seed** is the first random run that also finds the bug: `plan` for the planner's model, and `pass` for Kubernetes. To replay it, run
+  `QUORATE_PLAN_SEED=7 cargo test -p quorate-operator cluster_converges` or
   `QUORATE_PASS_SEED=7 cargo test -p quorate-operator cluster_on_kubernetes`.
-- Beside these, a crash before and after every effect, a lost reply, 409, 429, 503 although it was done, and calls to members that
-  are refused, late or lost meet every write and every call of a cluster's life (`operator/src/tests/kubernetes/passes.rs`).
 
-| | What could happen | Guard | Fault | Test | Missed by | Seed |
+In addition, `operator/src/tests/kubernetes/passes.rs` injects faults into every write and every call of a cluster's lifecycle. The
+faults are a crash before or after the effect, a lost reply, 409, 429, 503 after a successful write, and member calls that are
+rejected, delayed or lost.
+
+| | What could happen | Guard | Fault | Test | Injected bug | Seed |
 |---|---|---|---|---|---|---|
 ";
 
@@ -33,7 +36,7 @@ fn main() -> std::process::ExitCode {
         None => print!("{}", document()),
         Some("--proofs") => print!("{}", proofs()),
         Some(other) => {
-            eprintln!("fault_matrix: {other:?} is no option; there is --proofs");
+            eprintln!("fault_matrix: unknown option {other:?}; the only option is --proofs");
             return std::process::ExitCode::from(2);
         }
     }

@@ -1,7 +1,8 @@
-//! What a valid spec asks for, in the planner's words.
+//! The desired state: a validated spec in the planner's types.
 //!
-//! Made only by `validate`; nobody reads the resource after it. Must not know: YAML, Kubernetes
-//! types.
+//! Only `validate` constructs it, and the planner never reads the resource itself.
+//!
+//! Must not know: YAML, Kubernetes types.
 
 use crate::ids::{ClusterUuid, MemberId, Slot};
 

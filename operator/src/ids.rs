@@ -1,7 +1,9 @@
-//! Numbers and names that must never be taken for one another.
+//! Distinct types for IDs and names, so that they cannot be confused.
 //!
-//! Assumes nothing. Must not know: clusters, plans, platforms. The operator has its own `MemberId`
-//! because it sees members only through the API and must not depend on the consensus crate.
+//! The operator defines its own `MemberId`, because it reaches members only through the API and
+//! must not depend on the consensus crate.
+//!
+//! Must not know: clusters, plans, platforms.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,12 +1,28 @@
-//! The operator: keeps every `KvCluster` quorate.
+//! The operator, which reconciles each `KvCluster` with its spec while preserving the quorum.
 //!
-//! One pass is `read → validate → observe → plan → apply → publish` (`reconcile`). Read in this
-//! order: `crd` (what a user writes and sees), `desired` and `observed` (what the planner works
-//! on), `record` (what must survive a crash), `plan` (decisions), `status` (what a user sees),
-//! `reconcile` (the six calls), `platform` (effects). Must not know: the consensus core or the
-//! node; members are seen only through the API.
+//! The operator works in passes (`reconcile`). Each pass reads the live state, applies at most one
+//! step, and publishes the status:
 //!
-//! The crate exports only what `quorate` and the simulator use.
+//! ```text
+//! read ──> validate ──> Desired ──┐
+//!   │                             ├──> plan ──> Step ──> apply ──> publish
+//!   └────> observe ───> Observed ─┘   (pure)           (platform)   (status)
+//! ```
+//!
+//! The planner is a pure function, and a platform performs all I/O. The same planner therefore
+//! manages pods on Kubernetes and child processes for `quorate up`. Each step is safe to repeat,
+//! and the intent of an operation is recorded before its first effect. After a crash, the next pass
+//! observes what was done and continues from there.
+//!
+//! The code uses three platform-neutral terms. A *slot* is a pod ordinal. A *life* is one instance
+//! of the pod or process in a slot. A *stamp* is the ownership annotation of a volume.
+//!
+//! Read the modules in this order: `crd` (the resource), `desired` and `observed` (the planner's
+//! inputs), `record` (state that must survive a crash), `plan` (decisions), `status` (reporting),
+//! `reconcile` (one pass) and `platform` (effects). The crate exports only what `quorate` and the
+//! simulator use.
+//!
+//! Must not know: the consensus core or the node. Members are reached only through the API.
 
 mod certificates;
 mod crd;

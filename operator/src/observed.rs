@@ -1,7 +1,9 @@
-//! What one pass saw of the world: values only, read live, with `Unknown` where a read failed.
+//! The state that one pass observed, as plain values. A failed read is `Unknown`.
 //!
-//! Assumes that the platform read everything in this pass, and that a membership came from a
-//! linearizable read. Must not know: pods, processes, clients, files.
+//! Assumes that the platform read everything live in this pass, and that the membership came from a
+//! linearizable read.
+//!
+//! Must not know: pods, processes, clients, files.
 
 use std::collections::BTreeMap;
 use std::fmt;

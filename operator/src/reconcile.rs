@@ -1,6 +1,8 @@
-//! The conductor: read → validate → observe → plan → apply → publish, once.
+//! One reconcile pass: read → validate → observe → plan → apply → publish.
 //!
-//! Assumes a platform that reads live. Must not know: which platform it is.
+//! Assumes that the platform reads live state.
+//!
+//! Must not know: which platform it is.
 
 use crate::crd::{ConditionStatus, KvCluster, KvClusterSpec, KvClusterStatus};
 use crate::desired::Desired;

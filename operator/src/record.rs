@@ -1,8 +1,10 @@
-//! What the operator must not forget: the latches, and the intent of the operation in flight.
+//! The operator's persistent state: latches (facts that are recorded once) and the intent of the
+//! current operation.
 //!
-//! Everything else is read from the world again on every pass. Assumes compare-and-set writes. What
-//! its types say is what the status shows, in the words of Kubernetes. Must not know: how it is
-//! stored (status of the object, or a file), the planner's steps.
+//! Every pass observes everything else again. Assumes compare-and-set writes. The status shows
+//! these types in Kubernetes terms.
+//!
+//! Must not know: how the record is stored (in the status or in a file), the planner's steps.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! What people ask for once, by annotation of the object: read, never acted upon. PURE.
+//! Parses the annotations that request one-time actions. Pure.
 //!
-//! An annotation that is not understood is never a reason to stop everything else: it is left out,
-//! with a warning that says how to write it.
+//! An invalid annotation never blocks reconciliation. It is ignored, with a warning that shows the
+//! correct syntax.
 
 use crate::crd::{
     ANNOTATION_ABORT_OPERATION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
@@ -27,7 +27,7 @@ const KINDS: &[(&str, Read, &str)] = &[
     (
         ANNOTATION_TRANSFER_LEADER,
         transfer,
-        "to=<ordinal>,token=<any word of your own>",
+        "to=<ordinal>,token=<any unique word>",
     ),
     (
         ANNOTATION_ABORT_OPERATION,
@@ -51,7 +51,7 @@ pub fn once(annotations: &BTreeMap<String, String>) -> (Vec<Once>, Vec<String>) 
                 asks,
             }),
             None => ignored.push(format!(
-                "metadata.annotations.{annotation}: `{}` is ignored; write {form}",
+                "metadata.annotations.{annotation}: `{}` is ignored; use {form}",
                 shown(text)
             )),
         }
@@ -108,9 +108,9 @@ pub fn recover(text: &str) -> Result<RecoverRequest, String> {
     parse().ok_or_else(|| {
         let shown: String = text.chars().take(REQUEST_LENGTH_MAX).collect();
         format!(
-            "metadata.annotations.{ANNOTATION_RECOVER_QUORUM}: `{shown}` is not understood; write \
-             from=<ordinal or auto>,epoch=<epoch of the lost quorum>, and force=true behind it only \
-             if no node that cannot be reached may still serve. Nothing was changed."
+            "metadata.annotations.{ANNOTATION_RECOVER_QUORUM}: `{shown}` is invalid; use \
+             from=<ordinal or auto>,epoch=<epoch of the lost quorum>. Append force=true only if \
+             no unreachable node can still be serving. Nothing was changed."
         )
     })
 }
@@ -159,7 +159,7 @@ mod tests {
             (
                 ANNOTATION_TRANSFER_LEADER,
                 "to=2",
-                "to=<ordinal>,token=<any word",
+                "to=<ordinal>,token=<any unique word",
             ),
             (ANNOTATION_TRANSFER_LEADER, "to=2,token=", "is ignored"),
             (ANNOTATION_TRANSFER_LEADER, "to=-1,token=a", "is ignored"),

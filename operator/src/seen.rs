@@ -1,6 +1,6 @@
-//! The outcome of a read: what is there, or why that is not known.
+//! The outcome of a read: a value, or the reason why it is unknown.
 //!
-//! Assumes nothing. Must not know: what is read.
+//! Must not know: what is read.
 
 /// The outcome of a read. There is no default: whoever looks must say what `Unknown` means to them,
 /// because unreachable is never absent (H8).

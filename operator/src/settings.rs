@@ -1,7 +1,8 @@
-//! The members' settings as a spec has them: those they take while they run, and those they begin
-//! with.
+//! Splits the members' settings in a spec into reloadable settings and startup settings.
 //!
-//! PURE. Assumes a spec that was validated. Must not know: files, objects, what a flag means.
+//! Pure. Assumes a validated spec.
+//!
+//! Must not know: files, objects, what a flag means.
 
 use crate::crd::{AutoCompactionMode, ConsoleMode, KvClusterSpec, Plaintext, TlsMode};
 use crate::quantity;

@@ -1,9 +1,9 @@
-//! The resource becomes `Desired`, or a list of errors that each name the field and the remedy.
+//! Converts the resource into `Desired`, or into errors that each name the field and the remedy.
 //!
-//! PURE. Checks again everything that the API server's schema and CEL rules check, because a
-//! manifest on the local platform has met neither, and because CEL is best effort for what depends
-//! on status. A change that must wait for an operation is no error, since an error would keep that
-//! operation from ever ending: it becomes a warning, and the planner does the right thing.
+//! Pure. It repeats every check of the schema and the CEL rules, because local manifests never
+//! reach an API server and CEL is best effort for rules that depend on the status. A change that
+//! must wait for an operation is a warning, and the planner defers it. An error would prevent that
+//! operation from ever finishing.
 
 mod auth;
 mod flags;
@@ -144,7 +144,7 @@ fn check_name(name: &str, found: &mut Findings) {
         let length = name.len();
         found.refuse(
             path,
-            format!("has {length} characters; {NAME_LENGTH_MAX} are allowed"),
+            format!("has {length} characters; at most {NAME_LENGTH_MAX} are allowed"),
         );
     } else if !name.starts_with(|first: char| first.is_ascii_lowercase())
         || !name.bytes().all(inner)
@@ -178,20 +178,21 @@ fn replicas(spec: &KvClusterSpec, record: &Record, found: &mut Findings) -> u32 
     match record.operation.as_ref().map(|operation| &operation.kind) {
         Some(OperationKind::ScaleUp(up)) if wanted < up.from => {
             found.warn(format!(
-                "{path}: {wanted} waits until the growth from {} has been undone",
+                "{path}: scaling to {wanted} waits until the scale-up from {} has been rolled \
+                 back",
                 up.from
             ));
         }
         Some(OperationKind::ScaleDown(down)) if wanted > down.from => {
             found.warn(format!(
-                "{path}: {wanted} waits until the shrinking from {} has ended",
+                "{path}: scaling to {wanted} waits until the scale-down from {} has finished",
                 down.from
             ));
         }
         Some(OperationKind::Hibernate(hibernate)) if wanted != hibernate.size => {
             let size = hibernate.size;
             found.warn(format!(
-                "{path}: {wanted} waits until the cluster is awake; it has {size}"
+                "{path}: scaling to {wanted} waits until the cluster is awake; its size is {size}"
             ));
         }
         _ => {}
@@ -221,7 +222,7 @@ fn check_version(resource: &KvCluster, found: &mut Findings) {
     let Some((major, minor, _)) = semver(text) else {
         found.refuse(
             path,
-            format!("`{text}` is no version; write it as in `0.1.0`"),
+            format!("`{text}` is not a version; write it as in `0.1.0`"),
         );
         return;
     };
@@ -243,8 +244,9 @@ fn check_version(resource: &KvCluster, found: &mut Findings) {
         found.refuse(
             path,
             format!(
-                "{text} is more than one minor from feature version {from_major}.{from_minor}; use \
-                 {from_major}.{from_minor}.x or {from_major}.{next}.x"
+                "{text} is more than one minor version from feature version \
+                 {from_major}.{from_minor}; use {from_major}.{from_minor}.x or \
+                 {from_major}.{next}.x"
             ),
         );
     }
@@ -278,7 +280,7 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             };
             match text.parse::<ClusterUuid>() {
                 Ok(uuid) if uuid.to_string() != *text => {
-                    let problem = format!("is written in another way than on the volumes; use {uuid}");
+                    let problem = format!("is not in canonical form; use {uuid}");
                     found.refuse(path, problem);
                     Bootstrap::New
                 }
@@ -301,7 +303,7 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             }
         }
         _ => {
-            found.refuse(path, "exactly one of new, adopt is needed");
+            found.refuse(path, "set exactly one of new, adopt");
             Bootstrap::New
         }
     }
@@ -311,26 +313,28 @@ fn storage(resource: &KvCluster, found: &mut Findings) -> u64 {
     let path = "spec.storage.size";
     let text = &resource.spec.storage.size;
     let Some(size) = bytes(text) else {
-        found.refuse(path, format!("`{text}` is no size; write it as in `8Gi`"));
+        found.refuse(
+            path,
+            format!("`{text}` is not a size; write it as in `8Gi`"),
+        );
         return 0;
     };
     if size < STORAGE_BYTES_MIN {
-        found.refuse(
-            path,
-            format!("{text} is too small; at least 64Mi are needed"),
-        );
+        found.refuse(path, format!("{text} is too small; use at least 64Mi"));
     }
     let quota = resource.spec.quota_backend_bytes.unwrap_or(0);
     let fits = settings::history_bytes(size);
     if u64::try_from(quota).is_ok_and(|quota| quota > fits) {
         let (size, fits) = (show_bytes(size), show_bytes(fits));
         found.warn(format!(
-            "spec.quotaBackendBytes: volumes of {size} have room for {fits} of history; writes may \
-             be refused before the quota is used up"
+            "spec.quotaBackendBytes: volumes of {size} can hold {fits} of history; writes may be \
+             rejected before the quota is reached"
         ));
     }
     if resource.spec.storage.when_deleted == RetentionPolicy::Delete {
-        found.warn("spec.storage.whenDeleted: Delete removes all data together with the object");
+        found.warn(
+            "spec.storage.whenDeleted: Delete removes all data when the KvCluster is deleted",
+        );
     }
     size
 }
@@ -354,7 +358,7 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
             let path = format!("spec.env[{index}].name");
             found.refuse(
                 path,
-                format!("`{}` is set by the operator; leave it out", variable.name),
+                format!("`{}` is set by the operator; remove it", variable.name),
             );
         }
     }
@@ -368,8 +372,8 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
         found.refuse(
             "spec.quotaBackendBytes",
             format!(
-                "{quota} is too small; use {QUOTA_BYTES_MIN} or more, or leave it out for what fits into \
-                 the volumes"
+                "{quota} is too small; use {QUOTA_BYTES_MIN} or more, or omit it to derive the \
+                 quota from the volume size"
             ),
         );
     }

@@ -1,7 +1,9 @@
-//! Authorities and the certificates they sign.
+//! Generates CAs and the certificates that they sign.
 //!
-//! Draws keys; everything else is an argument. A leaf never outlives its authority.
-//! Must not know: when to issue, where the result is kept.
+//! Keys are generated here, and every other input is an argument. A leaf certificate never outlives
+//! its CA.
+//!
+//! Must not know: when to issue, where the result is stored.
 
 use super::names::{ClusterNames, Holder, Use};
 use quorate_api::tls::{Certificate, bundle_hash, files};
@@ -84,8 +86,8 @@ impl Authority {
     pub fn read(kept: Issued) -> Result<Self, IssueError> {
         let wrong = |why: String| {
             IssueError::Kept(format!(
-                "the certificate authority that is kept cannot be used: {why}; delete its Secret to \
-                 have a new one made, which every member must then trust"
+                "the stored CA cannot be used: {why}; delete its Secret to generate a new CA, \
+                 which every member must then trust"
             ))
         };
         let pem = kept.certificate_pem.as_bytes();

@@ -1,15 +1,15 @@
-//! Certificates that the operator manages itself: whom they name, how they are issued, and when
-//! they change.
+//! Operator-managed certificates: their names, issuance and rotation.
 //!
-//! `names` says for whom, `issue` makes keys and signatures, `rotation` decides, `request` reads
-//! what a human asks for, `view` is what a pass saw and what people are told. Whoever wires this to
-//! Secrets reads facts, asks [`next`], carries out the one step it names, and comes again: a crash
-//! between any two steps resumes from what the Secrets and the members show.
+//! `names` lists the subjects, `issue` generates keys and signatures, `rotation` chooses the next
+//! step, `request` parses manual rotation requests, and `view` holds the observed state and its
+//! messages. The platform reads the facts, calls [`next`], applies the one step that it returns,
+//! and repeats. After a crash, rotation resumes from the state of the Secrets and the members.
 //!
-//! One authority signs what members show each other and the admin service (`Use::Peer`), another
-//! what clients see (`Use::Client`), so that a certificate for one is worth nothing at the other.
-//! Must not know: Kubernetes, files, the clock: the time is an argument. Keys are drawn in `issue`
-//! and nowhere else.
+//! There are two CAs. One signs the certificates for the peer and admin ports (`Use::Peer`), and
+//! the other those for the client port (`Use::Client`). A certificate from one is never accepted in
+//! place of a certificate from the other. Only `issue` generates keys.
+//!
+//! Must not know: Kubernetes, files, the clock (the time is an argument).
 
 mod issue;
 mod names;

@@ -1,4 +1,4 @@
-//! For whom a certificate is issued.
+//! The subject names of each certificate.
 //!
 //! Must not know: keys, Secrets.
 

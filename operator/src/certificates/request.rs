@@ -1,8 +1,9 @@
-//! What an annotation asks for by hand, once: `leaf` or `ca`, with a token that makes repeating it
-//! harmless.
+//! Parses the annotation that requests one manual rotation of the `leaf` or the `ca`.
 //!
-//! The token is written beside what was made for it, in the same write, so that no crash makes it
-//! twice. Must not know: where annotations are kept.
+//! A token makes the request idempotent. It is stored in the same write as the resulting
+//! certificate, so a crash cannot cause a second rotation.
+//!
+//! Must not know: where annotations are stored.
 
 use super::rotation::Request;
 use crate::quantity::duration_ms;
@@ -21,7 +22,7 @@ impl Asked {
     /// Reads `leaf|ca,token=<any>[,grace=<duration>]`.
     pub fn parse(text: &str) -> Result<Asked, String> {
         let wrong = || {
-            format!("`{text}` is ignored; write leaf,token=<any> or ca,token=<any>[,grace=<time>]")
+            format!("`{text}` is ignored; use leaf,token=<any> or ca,token=<any>[,grace=<time>]")
         };
         let mut parts = text.split(',');
         let request = match parts.next() {

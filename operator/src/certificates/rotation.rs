@@ -1,24 +1,24 @@
-//! When certificates change, and in which order: facts in, the next step out.
+//! The certificate rotation state machine: takes facts and returns the next step.
 //!
-//! | Phase | Members trust | Leaves are signed by | Leaves it when |
+//! | Phase | Members trust | Leaves are signed by | The phase ends when |
 //! |---|---|---|---|
-//! | `Stable` | the old authority | the old one | it is at two thirds of its life, or on request |
-//! | `TrustBoth` | old and new | the old one | every member reports both |
-//! | `NewLeaves` | old and new | the new one | every member reports the new leaf |
-//! | `TrustNew` | the new authority | the new one | every member reports the new one alone |
+//! | `Stable` | the old CA | the old CA | two thirds of its lifetime pass, or on request |
+//! | `TrustBoth` | both CAs | the old CA | every member reports both CAs |
+//! | `NewLeaves` | both CAs | the new CA | every member reports the new leaf |
+//! | `TrustNew` | the new CA | the new CA | every member reports only the new CA |
 //!
-//! The invariant behind the order: at any time every leaf in use verifies against every bundle in
-//! use, also while some members have seen a change and others have not. So nobody shows a new
-//! signature before all know the new authority, and nobody forgets the old authority while somebody
-//! still shows its signature. A member that is down holds the phase: it starts with the files of
-//! the present one.
+//! The order maintains one invariant: every leaf in use verifies against every bundle in use, even
+//! while only some members have loaded a change. No member presents a new leaf before all members
+//! trust the new CA, and none drops the old CA while another presents a leaf from it. A member that
+//! is down holds the rotation in its phase, and starts with that phase's files.
 //!
-//! Once the old authority has expired nobody can be asked and nothing is left to protect: then
-//! `TrustBoth` does not wait, so that a cluster in which everything has expired comes back.
+//! Once the old CA has expired, members cannot be queried and there is nothing left to protect.
+//! `TrustBoth` then does not wait, so a cluster whose certificates have all expired recovers.
 //!
-//! Whoever cannot be asked, as applications cannot, is given time instead: `Facts::held_until_s`.
+//! Applications cannot be queried, so they get a grace period instead (`Facts::held_until_s`).
 //!
-//! A crash anywhere is harmless: the phase, the digests and the serials say what is done.
+//! A crash at any point is harmless, because the phase, digests and serials record the progress.
+//!
 //! Must not know: keys, Secrets, the clock.
 
 /// How far a change of the authority has come; kept as an annotation beside the authority.

@@ -1,6 +1,8 @@
-//! What one pass saw of a cluster's certificates, and what people are told of it. Pure.
+//! The state of a cluster's certificates in one pass, and the messages that report it. Pure.
 //!
-//! Assumes that everything was read in this pass. Must not know: Secrets, keys, connections.
+//! Assumes that everything was read in this pass.
+//!
+//! Must not know: Secrets, keys, connections.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,8 @@ use crate::seen::Seen;
 const EXPIRES_SOON_S: i64 = 7 * 86_400;
 
 /// How members come by what their pods must be told.
-const WHEN_RESTARTED: &str = "These do when they are restarted, which the operator does one by one \
-                              (with spec.update.strategy Manual, delete their pods)";
+const WHEN_RESTARTED: &str = "The operator restarts members one at a time (with \
+    spec.update.strategy Manual, delete their pods). These still need a restart";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Encryption {
@@ -153,7 +155,7 @@ impl UseView {
     pub fn verdict(&self, of: Use, now_s: i64) -> Option<Verdict> {
         if !self.in_the_clear.is_empty() {
             let text = format!(
-                "Not every member speaks TLS on its {} port yet. {}: {}.",
+                "Not every member uses TLS on its {} port yet. {}: {}.",
                 of.label(),
                 WHEN_RESTARTED,
                 self.in_the_clear.join(", ")
@@ -180,7 +182,7 @@ impl UseView {
             return None;
         }
         let text = format!(
-            "Not every member has the {} certificates that the spec names yet. {WHEN_RESTARTED}: {}.",
+            "Not every member uses the {} certificates from the spec yet. {WHEN_RESTARTED}: {}.",
             of.label(),
             self.elsewhere.join(", ")
         );
@@ -189,7 +191,7 @@ impl UseView {
 
     fn unasked(&self) -> Option<Verdict> {
         let silent = self.silent.as_ref().filter(|_| self.answered == 0)?;
-        let text = format!("No member could be asked which certificates it uses. {silent}.");
+        let text = format!("No member has reported which certificates it uses. {silent}.");
         Some(("Unknown", "Unreachable", text))
     }
 
@@ -209,7 +211,7 @@ impl UseView {
         let until = quorate_api::tls::certificate::utc(until_s);
         let remedy = match &self.provided {
             Some(provided) => format!(
-                "Put a new one into {}; no restart is needed.",
+                "Put a new certificate into {}; no restart is needed.",
                 provided.source
             ),
             None => {
@@ -236,7 +238,7 @@ impl Provided {
             report.is_some_and(|(serial, bundle)| *serial != leaf.serial || *bundle != leaf.bundle)
         })?;
         let text = format!(
-            "{} has not taken the {} files of {} yet, which takes a minute or two.",
+            "{} has not loaded the {} certificate files from {} yet. This takes a minute or two.",
             behind.name,
             of.label(),
             self.source
@@ -262,17 +264,19 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
             let (reason, whom) = match what {
                 "time" => (
                     "WaitingForClients",
-                    "for applications to take the new files".to_owned(),
+                    "for applications to load the new files".to_owned(),
                 ),
                 what => (
                     "WaitingForMember",
-                    format!("until {} has taken the new {what}", members.join(", ")),
+                    format!("until {} has loaded the new {what}", members.join(", ")),
                 ),
             };
             let text = match phase {
-                Phase::Stable => format!("The {label} certificates: waiting {whom}."),
+                Phase::Stable => {
+                    format!("The {label} certificates are being updated: waiting {whom}.")
+                }
                 phase => format!(
-                    "The {label} authority is being replaced, phase {}: waiting {whom}.",
+                    "The {label} CA is being rotated (phase {}): waiting {whom}.",
                     phase.label()
                 ),
             };

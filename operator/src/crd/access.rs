@@ -1,6 +1,6 @@
-//! Who may talk to the members, and how: TLS, Service, NetworkPolicy.
+//! The spec fields for network access to members: TLS, Service and NetworkPolicy.
 //!
-//! Must not know: how certificates are made or rotated.
+//! Must not know: how certificates are issued or rotated.
 
 use std::collections::BTreeMap;
 

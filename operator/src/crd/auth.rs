@@ -1,4 +1,4 @@
-//! Who may do what with the keys: users and roles.
+//! The spec fields for users and roles.
 //!
 //! Must not know: passwords, which are in Secrets.
 

@@ -1,9 +1,11 @@
-//! The `KvCluster` resource: what a user writes (`spec`) and sees (`status`).
+//! The `KvCluster` resource: the types of its `spec` and `status`, and their schema.
 //!
-//! These are types and their schema, without decisions: `validate` turns the spec into `Desired`,
-//! and `status` makes the status. Assumes nothing. Must not know: clients, plans. Caveat: the types
-//! accept unknown fields when they are decoded, so that one object of a future schema cannot break
-//! a watch (H53); manifests are checked against the schema by `manifest`.
+//! This module makes no decisions. `validate` converts the spec into `Desired`, and `status` builds
+//! the status. The types accept unknown fields when they are decoded, so that an object with a
+//! newer schema cannot break a watch (H53). `manifest` checks manifest files against the schema
+//! instead.
+//!
+//! Must not know: clients, plans.
 
 mod access;
 mod auth;

@@ -1,6 +1,6 @@
-//! The operation in flight as the status shows it: one flat row, whichever kind it is of.
+//! The representation of the current operation in the status: one flat struct for every kind.
 //!
-//! A field that its kind needs and that is not there is an error that names it.
+//! If a field that the kind requires is missing, the error names that field.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -117,7 +117,7 @@ struct Row {
 enum RowError {
     #[error("`{0}` is missing")]
     Missing(&'static str),
-    #[error("`type` is `{0}`, which is not known")]
+    #[error("`type` has the unknown value `{0}`")]
     Type(String),
 }
 

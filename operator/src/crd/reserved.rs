@@ -102,7 +102,7 @@ fn flags() -> [Reserved; 3] {
         Reserved {
             path: &["spec", "config"],
             rule: in_config(&RESERVED_CONFIG),
-            message: "set by the operator".to_owned(),
+            message: "contains a flag that is set by the operator; remove it".to_owned(),
         },
         Reserved {
             path: &["spec", "config"],

@@ -1,10 +1,10 @@
-//! The CEL rules of the resource and the merge keys of its lists, as tables.
+//! Tables of the resource's CEL rules and the merge keys of its lists.
 //!
-//! CEL is best effort for what depends on status; `validate` checks every rule again and the
-//! planner is the guarantee. A rule with `oldSelf` must be true when nothing it reads has changed:
-//! otherwise a mere status write could fail it and block the operator itself
-//! (kubernetes/kubernetes#129503). For the same reason, rules about the name look at new objects
-//! only.
+//! CEL is best effort for rules that depend on the status. `validate` checks every rule again, and
+//! the planner provides the guarantee. A rule with `oldSelf` must hold when none of its inputs has
+//! changed. Otherwise it could reject a status write and block the operator
+//! (kubernetes/kubernetes#129503). For the same reason, rules about the name apply only to new
+//! objects.
 
 pub(super) struct CelRule {
     /// The schema node it stands at, by field names from the root; empty for the root.
@@ -33,8 +33,7 @@ pub const HOST_NAME: &str =
     "^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$";
 
 const KEYS: &str = "self.all(k, !format.qualifiedName().validate(k).hasValue())";
-const KEYS_MESSAGE: &str =
-    "a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-', '_' and '.'";
+const KEYS_MESSAGE: &str = "a key must have an optional DNS prefix with '/', followed by at most 63 letters, digits, '-', '_' and '.'";
 const POSITIVE: &str = "self.matches('[1-9]')";
 const POSITIVE_MESSAGE: &str = "must be a duration above zero, as in 15m or 1h30m";
 // CEL cannot parse days and weeks.
@@ -44,13 +43,14 @@ const LIFETIME_MESSAGE: &str =
 
 const LABELS: &str =
     "self.all(k, self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))";
-const LABELS_MESSAGE: &str = "a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins and ends with a letter or digit";
+const LABELS_MESSAGE: &str = "a label value must have at most 63 letters, digits, '-', '_' and \
+    '.', and start and end with a letter or digit";
 
 pub(super) const RULES: &[CelRule] = &[
     rule(
         &[],
         "oldSelf.hasValue() || size(self.metadata.name) <= 45",
-        "metadata.name is too long: at most 45 characters are allowed, because labels of the pods contain it",
+        "metadata.name is too long: at most 45 characters are allowed, because pod labels contain it",
     ),
     rule(
         &[],
@@ -65,17 +65,17 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &[],
         "self.spec.replicas == oldSelf.spec.replicas || !(self.spec.hibernate || oldSelf.spec.hibernate)",
-        "size is frozen while hibernating",
+        "spec.replicas cannot be changed while the cluster is hibernating",
     ),
     rule(
         &[],
         "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)",
-        "a scale is in flight; only back to its start is allowed",
+        "scaling is in progress; until it finishes, spec.replicas cannot be reversed past status.operation.fromReplicas",
     ),
     rule(
         &[],
         "self.spec.version == oldSelf.spec.version || !has(self.status) || !has(self.status.version) || !has(self.status.version.feature) || (self.spec.version.split('.')[0] == self.status.version.feature.split('.')[0] && int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])",
-        "one minor at a time, from the feature version",
+        "spec.version must be the feature version or the next minor version; upgrade one minor at a time",
     ),
     // While no cluster is on record its volumes may be taken over, and afterwards nobody reads it.
     rule(
@@ -91,18 +91,18 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &["spec", "bootstrap"],
         "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1",
-        "exactly one of new, adopt",
+        "set exactly one of new, adopt",
     ),
     rule(&["spec", "bootstrap", "restore"], NEVER, NO_RESTORE),
     rule(
         &["spec", "storage"],
         "has(self.accessMode) == has(oldSelf.accessMode) && (!has(self.accessMode) || self.accessMode == oldSelf.accessMode)",
-        "accessMode cannot be changed; if no volume came of it, delete the KvCluster and create it again",
+        "accessMode cannot be changed; if no volume was provisioned, delete the KvCluster and create it again",
     ),
     rule(
         &["spec", "storage", "size"],
         "self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) && quantity(self).compareTo(quantity('64Mi')) >= 0",
-        "not a size of at least 64Mi",
+        "must be a size of at least 64Mi",
     ),
     rule(
         &["spec", "tls", "peer"],
@@ -128,7 +128,7 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &["spec", "auth"],
         "!self.enabled || has(self.rootSecretName)",
-        "missing reference: rootSecretName",
+        "rootSecretName is required when auth is enabled",
     ),
     rule(
         &["spec"],
@@ -164,12 +164,12 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &["spec", "quotaBackendBytes"],
         "self == 0 || self >= 1048576",
-        "too small; use 1048576 or more, or leave it out for what fits into the volumes",
+        "too small; use 1048576 or more, or omit it to derive the quota from the volume size",
     ),
     rule(
         &["spec", "resources"],
         "!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)",
-        "a request is more than its limit; raise the limit, or ask for less",
+        "a request exceeds its limit; raise the limit or lower the request",
     ),
     rule(&["spec", "podMetadata", "labels"], KEYS, KEYS_MESSAGE),
     rule(&["spec", "podMetadata", "annotations"], KEYS, KEYS_MESSAGE),
@@ -261,15 +261,15 @@ pub(super) const RULES: &[CelRule] = &[
 
 /// Where members have their data, settings and certificates, no other volume may hide them.
 pub const OWN_FOLDERS: &str =
-    "is no plain path outside of /var/lib/quorate and /etc/quorate; mount it elsewhere";
+    "must be a normalized path outside /var/lib/quorate and /etc/quorate; mount it elsewhere";
 /// Why client TLS is not switched on, and how it is.
 pub const TLS_ON: &str = "clients without TLS would be cut off; set plaintext to Allowed in the same change, move the clients when TLSReady is True, then set plaintext to Refused";
 /// Why client TLS is not switched off, and how it is.
 pub const TLS_OFF: &str = "clients with TLS would be cut off; set plaintext to Allowed first, move the clients when Ready is True, then set mode to Disabled";
 const HAS_SECRET: &str = "self.mode != 'Secret' || has(self.secretName)";
-const HAS_SECRET_MESSAGE: &str = "missing reference: secretName";
+const HAS_SECRET_MESSAGE: &str = "secretName is required with mode Secret";
 const HAS_ISSUER: &str = "self.mode != 'CertManager' || has(self.issuerRef)";
-const HAS_ISSUER_MESSAGE: &str = "missing reference: issuerRef";
+const HAS_ISSUER_MESSAGE: &str = "issuerRef is required with mode CertManager";
 const USED: &str = "self.mode != 'OperatorManaged' || !(has(self.secretName) || has(self.caSecretName) || has(self.issuerRef))";
 const USED_MESSAGE: &str =
     "secretName and caSecretName need mode Secret or CertManager, issuerRef needs mode CertManager";

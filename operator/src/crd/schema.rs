@@ -1,9 +1,10 @@
-//! The CustomResourceDefinition: the derived schema with rules and merge keys, bounded and slimmed.
+//! Builds the CustomResourceDefinition from the derived schema, the CEL rules and the merge keys.
 //!
-//! Every list, map and string gets a maximum, or the API server refuses the rules for their cost.
-//! The descriptions of embedded Kubernetes types are left out, or the file would exceed what
-//! client-side apply can store. Assumes the derive's output. Must not know: files; whoever calls
-//! writes them.
+//! Every list, map and string gets a maximum size, because the API server otherwise rejects the
+//! rules as too costly. Descriptions of embedded Kubernetes types are removed, because the CRD
+//! would otherwise be too large for client-side apply.
+//!
+//! Must not know: files, which the caller writes.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;

@@ -1,7 +1,9 @@
-//! What a user writes: size, version, storage, repair.
+//! The spec fields for size, version, storage and repair.
 //!
-//! Defaults are in the schema (the API server fills them in) and in serde (manifests without a
-//! server); a test compares the two. Must not know: how any of it is carried out.
+//! Defaults are defined both in the schema (for the API server) and in serde (for local manifests).
+//! A test compares the two.
+//!
+//! Must not know: how the spec is implemented.
 
 #![expect(
     clippy::duplicated_attributes,

@@ -1,9 +1,9 @@
-//! What a user sees, and where the operator keeps its records.
+//! The status fields, which users read and in which the operator persists its records.
 //!
 //! 64-bit IDs are sixteen hexadecimal digits, because JSON numbers lose precision. Times are RFC
-//! 3339 in UTC. Every field may be missing: an empty status is a valid state (H11). One that is
-//! there and cannot be read is an error and never a default: a forgotten record would let a second
-//! cluster be created.
+//! 3339 in UTC. Every field is optional, and an empty status is valid (H11). A field that is
+//! present but unreadable is an error and never falls back to a default, because a lost record
+//! could cause a second bootstrap.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -396,7 +396,7 @@ mod tests {
             (
                 "/operation/type",
                 json!("Split"),
-                "operation: `type` is `Split`",
+                "operation: `type` has the unknown value `Split`",
             ),
         ] {
             let mut status = written();

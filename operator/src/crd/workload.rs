@@ -1,6 +1,9 @@
-//! How the members run on Kubernetes: image, scheduling, updates, budget.
+//! The spec fields for running members on Kubernetes: image, scheduling, updates and disruption
+//! budget.
 //!
-//! The local platform takes none of it. Must not know: how pods are rendered.
+//! The local platform ignores them.
+//!
+//! Must not know: how pods are rendered.
 
 use std::collections::BTreeMap;
 

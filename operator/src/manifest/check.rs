@@ -1,5 +1,5 @@
-//! A tree against the resource's schema: unknown fields, types, enumerations, bounds, patterns and
-//! duplicate list keys.
+//! Checks a YAML tree against the resource's schema: unknown fields, types, enumerations, bounds,
+//! patterns and duplicate list keys.
 //!
 //! `validate` repeats the CEL rules.
 
@@ -82,7 +82,7 @@ fn value(tree: &Tree, schema: &Value, path: &str) -> Result<(), Wrong> {
                 return Err(wrong(
                     tree.location,
                     path,
-                    format!("{number} is not a whole number"),
+                    format!("{number} is not an integer"),
                 ));
             }
             range(tree, number.as_f64().unwrap_or(f64::NAN), schema, path)
@@ -108,12 +108,12 @@ fn integer_or_string(tree: &Tree, schema: &Map<String, Value>, path: &str) -> Re
 /// What was found instead, and what to write.
 fn mismatch(node: &Node, expected: &str) -> String {
     let wanted = match expected {
-        "object" => "fields are wanted here",
-        "array" => "a list is wanted here",
-        "integer" => "a whole number is wanted here",
-        "number" => "a number is wanted here",
-        "boolean" => "`true` or `false` is wanted here",
-        _ => "text is wanted here",
+        "object" => "expected an object",
+        "array" => "expected a list",
+        "integer" => "expected an integer",
+        "number" => "expected a number",
+        "boolean" => "expected `true` or `false`",
+        _ => "expected a string",
     };
     match node {
         // The value is not quoted, because YAML has already turned `n` into false and 1.10 into
@@ -126,9 +126,9 @@ fn mismatch(node: &Node, expected: &str) -> String {
         }
         Node::Number(number) => format!("{number} is a number; {wanted}"),
         Node::Bool(value) => format!("{value} is a boolean; {wanted}"),
-        Node::Text(text) => format!("`{}` is text; {wanted}", excerpt(text)),
+        Node::Text(text) => format!("`{}` is a string; {wanted}", excerpt(text)),
         Node::List(_) => format!("this is a list; {wanted}"),
-        Node::Fields(_) => format!("these are fields; {wanted}"),
+        Node::Fields(_) => format!("this is an object; {wanted}"),
         Node::Null => wanted.to_owned(),
     }
 }
@@ -158,7 +158,7 @@ fn object(
         } else if let Some(known) = known.filter(|_| !keeps_unknown) {
             let problem = match nearest(&excerpt(key), known.keys()) {
                 Some(name) => format!("is not a field; did you mean `{name}`?"),
-                None => format!("is not a field; known here: {}", names(known)),
+                None => format!("is not a field; valid fields: {}", names(known)),
             };
             return Err(wrong(*location, &path, problem));
         }
@@ -170,7 +170,7 @@ fn object(
         return Err(wrong(
             tree.location,
             path,
-            format!("has {count} entries; {limit} are allowed"),
+            format!("has {count} entries; at most {limit} are allowed"),
         ));
     }
     for name in schema
@@ -203,7 +203,7 @@ fn array(
         return Err(wrong(
             tree.location,
             path,
-            format!("has {count} items; {limit} are allowed"),
+            format!("has {count} items; at most {limit} are allowed"),
         ));
     }
     let keys = schema.get("x-kubernetes-list-map-keys");
@@ -212,7 +212,7 @@ fn array(
         for (index, item) in items.iter().enumerate() {
             let name = item.field(key).and_then(Tree::text);
             if let Some(name) = name.filter(|name| !seen.insert(*name)) {
-                let problem = format!("`{}` is there twice; keep one", excerpt(name));
+                let problem = format!("`{}` appears twice; keep one", excerpt(name));
                 return Err(wrong(
                     item.location,
                     &format!("{path}[{index}].{key}"),
@@ -235,7 +235,7 @@ fn string(tree: &Tree, text: &str, schema: &Map<String, Value>, path: &str) -> R
         let names: Vec<&str> = choices.iter().filter_map(Value::as_str).collect();
         if !names.contains(&text) {
             let names = names.join(", ");
-            let problem = format!("`{}` is not known; write one of {names}", excerpt(text));
+            let problem = format!("`{}` is not supported; use one of {names}", excerpt(text));
             return Err(wrong(tree.location, path, problem));
         }
     }
@@ -243,7 +243,7 @@ fn string(tree: &Tree, text: &str, schema: &Map<String, Value>, path: &str) -> R
     if let Some(limit) = schema.get("maxLength").and_then(Value::as_u64)
         && length > limit
     {
-        let problem = format!("has {length} characters; {limit} are allowed");
+        let problem = format!("has {length} characters; at most {limit} are allowed");
         return Err(wrong(tree.location, path, problem));
     }
     if let Some(least) = schema.get("minLength").and_then(Value::as_u64)

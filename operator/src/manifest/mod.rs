@@ -1,8 +1,9 @@
-//! A manifest file becomes a `KvCluster`, or an error that names file, line, column and field.
+//! Parses a manifest into a `KvCluster`, or into an error with the file, line, column and field.
 //!
-//! PURE: text in, value out. The resource's own schema says what may be written, so what a user may
-//! write here and on Kubernetes is the same. Assumes nothing about the text. Must not know: where
-//! the file came from, beyond the name it is given for messages.
+//! Pure, and safe on arbitrary text. The manifest is checked against the resource's own schema, so
+//! the same manifests are valid locally and on Kubernetes.
+//!
+//! Must not know: where the file came from, other than its name for messages.
 
 mod check;
 mod tree;
@@ -101,7 +102,8 @@ pub fn validated(file: &str, text: &str, settings: SettingsCheck) -> Result<Desi
 pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
     let bytes = text.len();
     if bytes > MANIFEST_BYTES_MAX {
-        let problem = format!("has {bytes} bytes; a manifest may have {MANIFEST_BYTES_MAX}");
+        let problem =
+            format!("has {bytes} bytes; a manifest can have at most {MANIFEST_BYTES_MAX}");
         return Err(ManifestError::whole(file, problem));
     }
     let documents = documents(text).map_err(|error| {
@@ -134,7 +136,7 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
 
 /// Those Secrets of a manifest that `spec.auth` of its cluster names. An error quotes no value.
 pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secret>, String> {
-    let documents = documents(text).map_err(|_| "The manifest is not YAML.")?;
+    let documents = documents(text).map_err(|_| "The manifest is not valid YAML.")?;
     let mut secrets = BTreeMap::new();
     for document in documents {
         let metadata = |field| document.field("metadata")?.field(field)?.text();
@@ -149,13 +151,13 @@ pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secre
         let line = document.location.line();
         let secret = serde_json::from_value(document.into_json()).map_err(|_| {
             format!(
-                "Secret {name} at line {line} cannot be read: it needs `apiVersion: v1`, and texts \
+                "Secret {name} at line {line} is invalid: it needs `apiVersion: v1`, and strings \
                  in `stringData` or base64 in `data`."
             )
         })?;
         if secrets.insert(name.clone(), secret).is_some() {
             return Err(format!(
-                "Secret {name} is there again at line {line}; keep one."
+                "Secret {name} is defined again at line {line}; keep one."
             ));
         }
     }
@@ -206,7 +208,7 @@ fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError>
         if version.as_deref() != Some(API_VERSION) {
             let problem = match version {
                 Some(version) => format!(
-                    "`{}` is not known; write `{API_VERSION}`",
+                    "`{}` is not supported; use `{API_VERSION}`",
                     excerpt(&version)
                 ),
                 None => format!("is missing; write `apiVersion: {API_VERSION}`"),

@@ -1,6 +1,8 @@
-//! YAML as a tree in which every value knows where it stands.
+//! A YAML tree that records the position of every value.
 //!
-//! Duplicate keys are refused by the parser. Must not know: any schema.
+//! The parser rejects duplicate keys.
+//!
+//! Must not know: any schema.
 
 use std::fmt;
 
@@ -134,7 +136,7 @@ impl<'de> Visitor<'de> for NodeVisitor {
         let number = Number::from_f64(value);
         number
             .map(Node::Number)
-            .ok_or_else(|| E::custom("infinity and NaN are no values here"))
+            .ok_or_else(|| E::custom("infinity and NaN are not allowed"))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Node, E> {

@@ -41,7 +41,7 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
         Seen::Known(membership) if membership.cluster_uuid == cluster_uuid => membership,
         Seen::Known(membership) => {
             return Err(refused(format!(
-                "The members that answer are of cluster {}, not of {cluster_uuid}.",
+                "The members that respond belong to cluster {}, not to {cluster_uuid}.",
                 membership.cluster_uuid
             )));
         }
@@ -54,7 +54,7 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
         .min();
     let Some((slot, member)) = first else {
         return Err(refused(
-            "No member of that cluster has an address of this object.".to_owned(),
+            "No member of that cluster has an address of this KvCluster.".to_owned(),
         ));
     };
     Ok(Step::Latch(Latch::Done {
@@ -109,16 +109,16 @@ pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
     let Some(namespace) = &object.namespace else {
         let adopt = theirs.map_or_else(String::new, |uuid| format!("clusterUUID: {uuid}"));
         return format!(
-            "To take the data over, write into the manifest under spec: bootstrap: {{adopt: \
-             {{{adopt}}}}}. To start empty, move the data away."
+            "To adopt the data, add this to the manifest under spec: bootstrap: {{adopt: \
+             {{{adopt}}}}}. To start empty, move the data elsewhere."
         );
     };
     let adopt = theirs.map_or_else(String::new, |uuid| format!("\"clusterUUID\":\"{uuid}\""));
     let volumes = facts.observed.volumes.known().into_iter().flatten();
     let claims = Vec::from_iter(volumes.filter_map(|(_, it)| it.name.as_deref())).join(" ");
     format!(
-        "To take the data over: kubectl -n {namespace} patch kvc {name} --type=merge -p \
-         '{{\"spec\":{{\"bootstrap\":{{\"new\":null,\"adopt\":{{{adopt}}}}}}}}}'. To start empty and \
-         lose it: kubectl -n {namespace} delete pvc {claims}."
+        "To adopt the data: kubectl -n {namespace} patch kvc {name} --type=merge -p \
+         '{{\"spec\":{{\"bootstrap\":{{\"new\":null,\"adopt\":{{{adopt}}}}}}}}}'. To start empty \
+         and lose the data: kubectl -n {namespace} delete pvc {claims}."
     )
 }

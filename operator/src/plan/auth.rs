@@ -1,7 +1,8 @@
-//! Users and roles follow the spec. A member has compared them; it makes the changes too.
+//! Reconciles users and roles with the spec. A member computes and applies the changes.
 //!
-//! No cluster begins without its passwords: it would serve nobody (`await-auth`). Later nothing
-//! waits for them: a Secret that is gone must not keep a quorum from being mended.
+//! Bootstrap waits for the passwords (`await-auth`), because the cluster could not serve any client
+//! without them. Nothing waits for them later, because a missing Secret must not block the repair
+//! of a quorum.
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::observed::{AuthView, Seen};

@@ -1,8 +1,8 @@
-//! Creates a cluster, or hands over to `adopt` if its data already exists.
+//! Creates a cluster, or delegates to `adopt` if its data already exists.
 //!
-//! Exactly one bootstrap instruction, to one volume and directory that are written down first.
-//! Should another directory be found there afterwards, nobody can know whether writes were
-//! acknowledged on the first, so the planner stops and a human decides.
+//! The planner sends exactly one bootstrap request, after it has recorded the target volume and
+//! data directory. If it later finds a different directory there, it cannot know whether the first
+//! one acknowledged writes. It then stops and leaves the decision to the user.
 
 use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note};
 use crate::desired::Bootstrap;
@@ -58,14 +58,14 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         NodeState::Joined { member, .. } | NodeState::Removed { member, .. } => Err(note(
             Reason::BootstrapLost,
             format!(
-                "{} is member {member}, and member {} was to bootstrap the cluster. Delete the cluster and \
-                 create it again.",
+                "{} is member {member}, but the cluster was bootstrapped with member {}. Delete \
+                 the cluster and create it again.",
                 facts.pod(FIRST),
                 latch.member
             ),
         )),
         NodeState::Refusing { message, .. } => Err(waiting(format!(
-            "{} does not take part: {message}.",
+            "{} is not participating: {message}.",
             facts.pod(FIRST)
         ))),
     }
@@ -125,7 +125,7 @@ fn volume<'a>(
         .known()
         .is_some_and(|it| it.count.is_some());
     match volume {
-        None if issued => Err(lost("its volume is gone")),
+        None if issued => Err(lost("its volume is missing")),
         None => Ok(Err(Step::EnsureVolume { stamp, adopt: None })),
         // The StatefulSet would recreate the PVC with the class that the user has corrected.
         Some(volume) if is_wrong_class(volume) && has_set => Ok(Err(Step::DeleteSlots)),
@@ -135,7 +135,7 @@ fn volume<'a>(
                 || (volume.never_provided && volume.stamp.as_ref() != Some(&stamp)) =>
         {
             match volume.deleting {
-                true => Err(waiting(format!("An old claim of {pod} is being deleted."))),
+                true => Err(waiting(format!("An old PVC of {pod} is being deleted."))),
                 false => Ok(Err(Step::DeleteVolume {
                     slot: FIRST,
                     uid: volume.uid.clone(),
@@ -143,7 +143,7 @@ fn volume<'a>(
             }
         }
         Some(volume) if issued && latch.volume.as_ref() != Some(&volume.uid) => {
-            Err(lost("its volume is another one"))
+            Err(lost("its volume was replaced"))
         }
         Some(volume) if volume.stamp.as_ref() != Some(&stamp) => Err(note(
             Reason::StaleVolume,
@@ -167,12 +167,12 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
         return Err(waiting(format!("{pod} is starting.")));
     };
     if life.volume.as_ref() != Some(&volume.uid) {
-        return Err(waiting(format!("{pod} does not run on its volume yet.")));
+        return Err(waiting(format!("{pod} is not running on its volume yet.")));
     }
     match facts.observed.nodes.get(&FIRST) {
         Some(Seen::Known(node)) => Ok(node),
-        Some(Seen::Unknown(why)) => Err(waiting(format!("{pod} does not answer: {why}."))),
-        None => Err(waiting(format!("{pod} was not asked yet."))),
+        Some(Seen::Unknown(why)) => Err(waiting(format!("{pod} is not responding: {why}."))),
+        None => Err(waiting(format!("{pod} has not been queried yet."))),
     }
 }
 
@@ -192,7 +192,7 @@ fn instruct(
         })));
     }
     if latch.directory != node.directory {
-        return Err(lost("its directory is another one"));
+        return Err(lost("its data directory was replaced"));
     }
     Ok(Step::Bootstrap {
         slot: FIRST,
@@ -210,8 +210,8 @@ fn verify(facts: &Facts, cluster_uuid: ClusterUuid, latch: &BootstrapRecord) -> 
         return Err(note(
             Reason::BootstrapLost,
             format!(
-                "The new cluster should consist of member {} alone, and its membership says otherwise. \
-                 Somebody else has changed it: delete the cluster and create it again.",
+                "The new cluster must contain only member {}, but its membership was changed \
+                 outside the operator. Delete the cluster and create it again.",
                 latch.member
             ),
         ));
@@ -236,8 +236,9 @@ fn lost(what: &str) -> Note {
     note(
         Reason::BootstrapLost,
         format!(
-            "The first member may have bootstrapped the cluster, and {what}. It cannot be known whether \
-             writes were acknowledged. Bring the volume back, or delete the cluster and create it again."
+            "The first member may have bootstrapped the cluster, but {what}. The operator cannot \
+             determine whether writes were acknowledged. Restore the volume, or delete the \
+             cluster and create it again."
         ),
     )
 }

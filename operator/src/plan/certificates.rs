@@ -1,8 +1,9 @@
-//! The certificates that the operator keeps, and those that somebody else keeps.
+//! Planner rules for operator-managed and user-provided certificates.
 //!
-//! What is to be done with the former decides `certificates::next`; here its effects take their
-//! turn. Waiting for a member is no reason for anything else to wait: it may be the very member
-//! that is to be replaced. Without the certificates that were asked for no cluster begins (H47).
+//! `certificates::next` chooses the steps for managed certificates, and this module schedules them.
+//! Waiting for a member to load a certificate blocks nothing else, because that member may be the
+//! one to replace. A cluster is not bootstrapped without the certificates that its spec requires
+//! (H47).
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::certificates::{self, Encryption, Problem, next};

@@ -1,4 +1,4 @@
-//! What a rule can say: a step, or a note on what is awaited or refused, with its reason.
+//! The result of a rule: a step, or a note with the reason for waiting or for rejecting a change.
 //!
 //! Must not know: the rules.
 

@@ -1,8 +1,8 @@
-//! Deletion of the cluster: the set goes, then the volumes as the policy says.
+//! Deletes a cluster: first the StatefulSet, then the volumes if the retention policy specifies it.
 //!
-//! Asks no member and needs no quorum (H27). Touches only volumes stamped with this very object:
-//! one of the same name that was made later is another owner (H32). An object that is deleted
-//! alone, with `--cascade=orphan`, leaves everything as it is.
+//! Deletion contacts no member and needs no quorum (H27). It affects only volumes stamped with this
+//! object's UID, because a later object with the same name is a different owner (H32). With
+//! `--cascade=orphan`, only the KvCluster is deleted.
 
 use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
 use crate::desired::VolumePolicy;
@@ -25,7 +25,9 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         return Ok(Step::DropFinalizer);
     }
     if object.orphans {
-        return Err(waiting("Its members stay and go on running.".to_owned()));
+        return Err(waiting(
+            "The KvCluster is being deleted, and its members keep running.".to_owned(),
+        ));
     }
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,
@@ -85,6 +87,6 @@ fn next(facts: &Facts) -> Result<Step, Note> {
         return Ok(Step::DropFinalizer);
     }
     Err(waiting(
-        "Nothing of this cluster is left but its object.".to_owned(),
+        "Only the KvCluster object remains to be deleted.".to_owned(),
     ))
 }

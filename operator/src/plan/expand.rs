@@ -1,12 +1,13 @@
-//! Volumes grow to the size in the spec, then the set is recreated.
+//! Grows the volumes to the size in the spec, then recreates the StatefulSet.
 //!
-//! Claims ask for their size at once: nobody is stopped by it and nobody is asked, because a group
-//! whose volumes are full may have no quorum before they have grown (H64). The size in a set's
-//! template cannot be changed, so the set is deleted with its pods left alone and made again.
-//! Levels are compared, not events: a volume is due while it is smaller than the spec, the set
-//! while it names another size. What cannot be done is said and holds nothing else up: an operation
-//! that meets such a volume ends. Volumes never shrink; a wish that turned out to be impossible may
-//! be lowered again, down to what the volume really has.
+//! All PVCs are resized immediately, without stopping or contacting a member, because a cluster
+//! with full volumes may have no quorum until they grow (H64). The PVC template of a StatefulSet is
+//! immutable, so the StatefulSet is deleted without its pods and recreated.
+//!
+//! The rule is level-triggered: it acts on any volume that is smaller than the spec, and on a
+//! template with a different size. A volume that cannot grow is reported and ends the operation, so
+//! it blocks nothing else. Volumes never shrink, but an unattainable size can be lowered again to
+//! the actual capacity.
 
 use super::guard::{STOP, pass};
 use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, replace};
@@ -73,7 +74,7 @@ fn obstacle(facts: &Facts, volumes: &[Sized]) -> Option<Note> {
     if floor > wanted {
         let floor = show_bytes(floor);
         let message = format!(
-            "spec.storage.size asks for {size} and every volume has {floor} or more. Volumes cannot \
+            "spec.storage.size is {size}, but every volume has {floor} or more. Volumes cannot \
              shrink: set it to {floor} or more. Nothing was changed."
         );
         return Some(note(Reason::ShrinkRefused, message));
@@ -92,28 +93,30 @@ fn stuck(facts: &Facts, volume: &Sized, wanted: u64) -> Option<Note> {
         Growth::Refused(why) if volume.requested < wanted => Some(note(
             Reason::NotExpandable,
             format!(
-                "The volume of {pod} is to grow from {has} to {size}, and {why}. Allow it in \
-                 the class, or set spec.storage.size back to {has}."
+                "The volume of {pod} cannot grow from {has} to {size}, because {why}. Allow \
+                 expansion in the StorageClass, or set spec.storage.size back to {has}."
             ),
         )),
         Growth::Unknown(why) if volume.requested < wanted => Some(note(
             Reason::ExpansionUnknown,
             format!(
-                "Whether the volume of {pod} may grow to {size} could not be read: {why}. \
-                 Nothing is changed until it can be."
+                "Cannot determine whether the volume of {pod} can grow to {size}: {why}. The \
+                 volume is left unchanged until then."
             ),
         )),
         Growth::Failed(why) if volume.requested == wanted => Some(note(
             Reason::ResizeFailed,
             format!(
-                "The volume of {pod} did not grow from {has} to {size}: {why}. Resolve the cause, or set spec.storage.size to what can be had, {has} or more."
+                "The volume of {pod} did not grow from {has} to {size}: {why}. Resolve the \
+                 cause, or set spec.storage.size to an available size of {has} or more."
             ),
         )),
         Growth::Unmounted { since } if remount_had_no_effect(facts, slot, *since) => Some(note(
             Reason::ResizeFailed,
             format!(
-                "The file system on the volume of {pod} did not grow to {size}, although the pod was restarted. \
-                 The events of the claim say why; no pod is restarted for it again."
+                "The file system on the volume of {pod} did not grow to {size}, although the pod \
+                 was restarted. Check the PVC's events for the cause. The operator will not \
+                 restart another pod for it."
             ),
         )),
         _ => None,
@@ -253,7 +256,7 @@ pub(super) fn resume(
     let mut orphans = lives.filter(|(_, life)| life.orphan);
     if let Some((_, life)) = orphans.next() {
         return waiting(format!(
-            "{} is to be taken over by the new set.",
+            "Waiting for the new StatefulSet to adopt {}.",
             life.label
         ));
     }

@@ -1,7 +1,9 @@
-//! What rules and guards share: the world with its sets of members worked out once.
+//! The observed state with derived sets of members, computed once for all rules and guards.
 //!
-//! A membership that is stale, or of another cluster, counts as unknown here, so that no rule can
-//! forget to check. Must not know: what anybody decides.
+//! A membership that is stale or belongs to another cluster counts as unknown here, so that no rule
+//! can forget to check it.
+//!
+//! Must not know: what the rules decide.
 
 use std::collections::BTreeSet;
 
@@ -257,20 +259,20 @@ fn trusted(observed: &Observed) -> Result<&MembershipView, String> {
         .is_some_and(|uuid| uuid != membership.cluster_uuid)
     {
         return Err(format!(
-            "the answer is of cluster {}",
+            "the response is from cluster {}",
             membership.cluster_uuid
         ));
     }
     if membership.epoch < record.epoch {
         return Err(format!(
-            "the answer is of epoch {}, and {} has begun",
+            "the response is from epoch {}, but epoch {} has started",
             membership.epoch, record.epoch
         ));
     }
     let older = membership.config_index < record.config_index_seen;
     if membership.epoch == record.epoch && older {
         return Err(format!(
-            "the answer is of config index {}, and {} was seen before",
+            "the response has config index {}, but {} was seen earlier",
             membership.config_index, record.config_index_seen
         ));
     }

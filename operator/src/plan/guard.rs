@@ -1,12 +1,12 @@
-//! Gates: what must hold, by facts read in this pass, before the membership is changed.
+//! Gates: the preconditions for a membership change, evaluated on the facts of this pass.
 //!
-//! A gate is an ordered slice of named guards. The first that fails is the reason given, so the
-//! same world always gives the same reason. Guards fail closed: what is not known does not hold.
-//! The node repeats the arithmetic when it is asked; these guards exist so that it is not asked in
-//! vain, and so that people are told why.
+//! A gate is an ordered slice of named guards. The first guard that fails provides the reason, so
+//! the same state always produces the same reason. Guards fail closed: an unknown fact counts as
+//! false. The member repeats the quorum check when it receives the request. These guards avoid
+//! futile requests and explain the delay to the user.
 //!
-//! Words: `V` voters, `A` voters that answer, have caught up and are heard by the leader, `q(n)` a
-//! majority of n.
+//! Notation: `V` is the voters, `A` is the voters that respond, have caught up and are in contact
+//! with the leader, and `q(n)` is a majority of n.
 
 use super::facts::{Facts, quorum};
 use super::{Note, Reason, note};
@@ -146,7 +146,7 @@ fn settled(facts: &Facts, _: MemberId) -> (bool, String) {
         Some(membership) if !membership.changing => (true, "no change in flight".to_owned()),
         _ => (
             false,
-            "Another change of the membership is in flight.".to_owned(),
+            "Another membership change is in progress.".to_owned(),
         ),
     }
 }
@@ -229,7 +229,7 @@ fn last_two_alive(facts: &Facts, _: MemberId) -> (bool, String) {
     } else {
         (
             false,
-            format!("Going from 2 to 1 needs both voters healthy, and {alive} is."),
+            format!("Scaling from 2 to 1 requires 2 healthy voters, but there is {alive}."),
         )
     }
 }
@@ -243,7 +243,10 @@ fn survivor_leads(facts: &Facts, target: MemberId) -> (bool, String) {
     } else {
         (
             false,
-            format!("Going from 2 to 1 needs the survivor to lead, not member {target}."),
+            format!(
+                "Scaling from 2 to 1 requires the remaining member to be the leader, not \
+                member {target}."
+            ),
         )
     }
 }
@@ -253,7 +256,9 @@ fn no_learner(facts: &Facts, _: MemberId) -> (bool, String) {
         None => (true, "no learner".to_owned()),
         Some(learner) => (
             false,
-            format!("Member {learner} is a learner; one at a time."),
+            format!(
+                "Member {learner} is still a learner, and only one learner is allowed at a time."
+            ),
         ),
     }
 }
@@ -266,7 +271,7 @@ fn caught_up(facts: &Facts, target: MemberId) -> (bool, String) {
         Some(member) => (
             false,
             format!(
-                "Member {target} is catching up; it lacks {} entries.",
+                "Member {target} is catching up; it is {} entries behind.",
                 member.lag
             ),
         ),
@@ -277,10 +282,10 @@ fn caught_up(facts: &Facts, target: MemberId) -> (bool, String) {
 /// A drain may stop as many as the budget allows, and it is raised before there are more (H38).
 fn budget_raised(facts: &Facts, _: MemberId) -> (bool, String) {
     match facts.observed.budget_due {
-        false => (true, "drains are kept from stopping too many".to_owned()),
+        false => (true, "the disruption budget protects the quorum".to_owned()),
         true => (
             false,
-            "The disruption budget must be raised before there is one more voter.".to_owned(),
+            "The PodDisruptionBudget must be raised before another voter is added.".to_owned(),
         ),
     }
 }

@@ -1,6 +1,6 @@
-//! Sleep and wake: every slot stops, volumes and membership stay.
+//! Hibernation stops every pod and keeps the volumes and the membership.
 //!
-//! Waking never bootstraps a cluster: it starts the same slots on the same volumes.
+//! Waking never bootstraps a cluster. It starts the same slots on the same volumes.
 
 use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, quorum};
 use crate::ids::Slot;
@@ -20,11 +20,11 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
     let postponed = |why: String| Decision::Mention(note(Reason::Hibernating, why));
     if !record.is_bootstrapped() {
-        return postponed("The cluster hibernates as soon as it has been created.".to_owned());
+        return postponed("The cluster will hibernate as soon as it has been created.".to_owned());
     }
     if let Some((slot, _)) = volumes.iter().find(|(_, volume)| volume.deleting) {
         return postponed(format!(
-            "The cluster does not hibernate yet, because the PVC of {} is being deleted. Stopping \
+            "The cluster cannot hibernate yet, because the PVC of {} is being deleted. Stopping \
              the pod would delete its data.",
             facts.pod(*slot)
         ));

@@ -1,6 +1,6 @@
-//! Members and volumes that are not of this cluster, or not in their place, stop the plan.
+//! Halts the plan if a member or volume belongs to another cluster or another slot.
 //!
-//! What looks like ours and is not must never be bound, joined or deleted by us: a human decides.
+//! The operator must never bind, join or delete foreign data, so the user has to resolve this.
 
 use super::{Decision, Facts, Reason, Verdict, adopt, note};
 use crate::desired::Bootstrap;
@@ -55,8 +55,8 @@ fn of_node(facts: &Facts, slot: Slot, state: &NodeState) -> Option<Conflict> {
         Some(ours) if ours != theirs => Some(Conflict {
             reason: Reason::ClusterIdMismatch,
             message: format!(
-                "{} belongs to cluster {theirs}, not to {ours}. Give it back the data directory of \
-                 this cluster, or an empty one. Nothing was changed.",
+                "{} belongs to cluster {theirs}, not to {ours}. Restore its data directory from \
+                 this cluster, or give it an empty one. Nothing was changed.",
                 facts.pod(slot)
             ),
         }),
@@ -106,7 +106,7 @@ fn misplaced(facts: &Facts, slot: Slot, volume: &VolumeView, stamp: &Stamp) -> O
     Some(Conflict {
         reason: Reason::StaleVolume,
         message: format!(
-            "{} is that of member {} ({}). Stop both pods and put the volumes back in their places. \
+            "{} belongs to member {} ({}). Stop both pods and return each volume to its own pod. \
              Nothing was changed.",
             facts.claim(slot, volume),
             stamp.member,
@@ -135,8 +135,8 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
              Correct the UUID, or delete that volume. Nothing was changed."
         ),
         Bootstrap::New => format!(
-            "{pod} has a volume with data of cluster {theirs}, left by an earlier object of this name. \
-             {} Nothing was changed.",
+            "{pod} has a volume with data of cluster {theirs}, left by an earlier KvCluster with \
+             this name. {} Nothing was changed.",
             adopt::choice(facts, Some(theirs))
         ),
     };

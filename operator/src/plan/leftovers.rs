@@ -1,7 +1,7 @@
-//! What operations that are over, or were lost, have left behind.
+//! Cleans up after operations that have finished or whose record was lost.
 //!
-//! A learner no operation speaks of, slots above what the members need, volumes of removed members,
-//! role labels. Assumes nothing about how they came to be: they are recognised by what they are.
+//! This covers learners without an operation, surplus slots, volumes of removed members, and role
+//! labels. They are recognized by their current state, regardless of how they arose.
 
 use super::guard::{REMOVE_LEARNER, pass};
 use super::{Decision, Facts, Step, Verdict, newcomer};

@@ -1,9 +1,10 @@
-//! What the operator finds its own by comes back when somebody takes it off: the finalizer, the
-//! labels of pods and claims, and the stamp that says whose a volume is. A role that nobody has
-//! goes.
+//! Restores the finalizer, pod and PVC labels, and volume stamps if they are removed. Clears stale
+//! role labels.
 //!
-//! Where a member answers from its volume, the stamp follows what the member says, and never the
-//! other way round. Must not know: who searches by these marks.
+//! If a member responds from its volume, the stamp is set from the member's report, and never the
+//! reverse.
+//!
+//! Must not know: what selects by these labels.
 
 use super::{Decision, Facts, Step, Verdict};
 use crate::ids::{ClusterUuid, MemberId, Slot};

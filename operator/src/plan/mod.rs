@@ -1,14 +1,26 @@
-//! The planner: what was asked for and what was seen go in, at most one step comes out.
+//! The planner: takes the desired and the observed state, and returns at most one step.
 //!
-//! The goal: if the spec stays as it is, the cluster eventually matches it and stays so.
+//! Its goal is that if the spec stops changing, the cluster eventually matches it and stays that
+//! way.
 //!
-//! A pass walks an ordered ladder of rules and takes the first step that one of them yields. Every
-//! pass starts from the world, finds the recorded operation and asks "already done?" row by row, so
-//! the crash points of a protocol are the gaps between its rows and none needs code of its own.
-//! One file per concern; `guard.rs` holds the gates that a change of the membership must pass.
+//! A pass evaluates an ordered list of rules and takes the first step that one of them returns. A
+//! change that needs several steps is an operation, whose intent is recorded first. For example,
+//! adding a member takes these steps, one per pass:
 //!
-//! PURE. Assumes that `Observed` was read in this pass and that a membership came from a
-//! linearizable read. Must not know: clients, clocks, randomness, files, pods, processes.
+//! ```text
+//! record intent -> create volume -> start pod -> record data directory
+//!               -> add learner -> join -> promote -> clear intent
+//! ```
+//!
+//! There is no step counter. Every pass finds the recorded operation and checks its steps in order
+//! against the observed state, until it reaches one that is not done. A crash between any two steps
+//! therefore needs no recovery code. Each concern has one file, and `guard.rs` holds the gates that
+//! a membership change must pass.
+//!
+//! Pure. Assumes that `Observed` was read in this pass and that the membership came from a
+//! linearizable read.
+//!
+//! Must not know: clients, clocks, randomness, files, pods, processes.
 
 mod adopt;
 mod auth;
@@ -251,6 +263,6 @@ fn paused(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     }
     Decision::Halt(note(
         Reason::Paused,
-        "Nothing is done while spec.paused is true. Set it to false to continue.",
+        "Reconciliation is paused while spec.paused is true. Set it to false to continue.",
     ))
 }

@@ -1,8 +1,8 @@
-//! A member on its way in, shared by growth and replacement.
+//! The steps that add a member, shared by scale-up and replacement.
 //!
-//! Assumes that the intent is written. A learner first, always (H9); the leader's match decides
-//! when it becomes a voter (H14); one that does not get there before its deadline is given up
-//! (H15). An ID is joined on one directory only, which is written down before the ID is first used.
+//! Assumes that the intent is recorded. A member always starts as a learner (H9). It is promoted
+//! based on the leader's match index for it (H14), and abandoned if it misses its deadline (H15). A
+//! member ID joins on only one data directory, which is recorded before the ID is first used.
 
 use super::guard::{ADD_LEARNER, PROMOTE, REMOVE_LEARNER, pass};
 use super::objects::raise_to;
@@ -107,15 +107,15 @@ fn node<'a>(facts: &Facts<'a>, slot: Slot, reason: Reason) -> Result<&'a NodeVie
     let wait = |message: String| Err(note(reason, message));
     let volume = facts.volume(slot).ok().flatten().map(|volume| &volume.uid);
     let Some(life) = facts.life(slot) else {
-        return wait(format!("{} is not started yet.", facts.pod(slot)));
+        return wait(format!("{} has not started yet.", facts.pod(slot)));
     };
     if life.state != LifeState::Running || life.volume.as_ref() != volume {
         return wait(format!("{} is starting on its volume.", life.label));
     }
     match facts.observed.nodes.get(&slot) {
         Some(Seen::Known(node)) => Ok(node),
-        Some(Seen::Unknown(why)) => wait(format!("{} does not answer: {why}.", life.label)),
-        None => wait(format!("{} was not asked yet.", life.label)),
+        Some(Seen::Unknown(why)) => wait(format!("{} is not responding: {why}.", life.label)),
+        None => wait(format!("{} has not been queried yet.", life.label)),
     }
 }
 
@@ -340,8 +340,8 @@ fn backoff(facts: &Facts, newcomer: &Newcomer, abort: Abort) -> Option<Backoff> 
         .saturating_mul(1 << (attempts - 1).min(10))
         .min(BACKOFF_MS_MAX);
     let message = format!(
-        "Member {} ({}) did not catch up before its deadline. Look at the events and the log of its \
-         pod; the next try follows by itself.",
+        "Member {} ({}) did not catch up before its deadline. Check the events and the log of \
+         its pod. The operator will retry automatically.",
         newcomer.member,
         facts.pod(newcomer.slot)
     );

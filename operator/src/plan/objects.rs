@@ -1,4 +1,5 @@
-//! Objects around the cluster, and a set of slots that somebody else made too small.
+//! Reconciles the cluster's supporting objects, and restores a StatefulSet that was scaled down
+//! outside the operator.
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::ids::Slot;

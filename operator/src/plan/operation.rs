@@ -1,4 +1,4 @@
-//! The operation on record is continued or undone.
+//! Continues or rolls back the recorded operation.
 
 use super::{Decision, Facts, Verdict, expand, hibernate, replace, scale_down, scale_up, update};
 use crate::record::OperationKind;

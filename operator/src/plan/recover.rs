@@ -1,12 +1,13 @@
-//! Recovery from a lost quorum: never by itself, only by a human's annotation, and called off as
-//! long as the old quorum may still come back.
+//! Recovery from quorum loss. It starts only when a user requests it by annotation, and is canceled
+//! if the old quorum returns first.
 //!
-//! The survivor is recorded first, with what was found on every voter. Then every pod is restarted
-//! under the new epoch, the survivor's last; data of the old epoch stays out of the new one by
-//! itself. Only then is the survivor told to begin the epoch alone. That is the point of no return,
-//! and by then every process that could still have served the old epoch has ended (H59). The others
-//! are replaced by the rules for growth afterwards.
-//! Assumes that a linearizable membership was asked of every node that says it is a member.
+//! 1. The survivor is recorded, together with the state of every voter.
+//! 2. Every pod is restarted in the new epoch, the survivor last. Data of the old epoch is fenced.
+//! 3. The survivor is instructed to start the epoch alone. This step is irreversible, and by then
+//!    every process that could serve the old epoch has exited (H59).
+//! 4. The scale-up rules replace the other members.
+//!
+//! Assumes that every node that reports being a member was queried for a linearizable membership.
 
 use super::{
     Decision, Facts, Latch, Note, Reason, Step, Verdict, certificates, note, objects, restart,
@@ -84,18 +85,21 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
     }
     if request.epoch > record.epoch {
         return refuse(format!(
-            "The recovery names epoch {}, and the cluster is in epoch {}. Name that one.",
+            "The recovery request specifies epoch {}, but the cluster is in epoch {}. Specify \
+             the current epoch.",
             request.epoch, record.epoch
         ));
     }
     if facts.membership.is_some() {
-        return refuse("A quorum answers, so nothing is recovered. Take the annotation off.");
+        return refuse(
+            "The cluster has a quorum, so there is nothing to recover. Remove the annotation.",
+        );
     }
     let voters = record.last_voters().count();
     if voters < 2 {
         return refuse(format!(
-            "{voters} voters are known: there is no quorum to recover from one member to another. \
-             Restore a backup."
+            "Quorum recovery requires at least 2 voters, but the cluster has {voters}. Restore a \
+             backup."
         ));
     }
     let wanted = facts.desired.min_outage_ms;
@@ -104,7 +108,7 @@ fn begin(facts: &Facts, asked: &Result<RecoverRequest, String>) -> Decision {
         return Decision::Wait(note(
             Reason::Recovering,
             format!(
-                "No quorum has answered for {} s; a recovery begins after {} s \
+                "The cluster has had no quorum for {} s; recovery starts after {} s \
                  (spec.recovery.minOutage).",
                 lasted / 1_000,
                 wanted / 1_000
@@ -145,16 +149,16 @@ fn survivor(facts: &Facts, request: &RecoverRequest) -> Result<Candidate, String
         // Of equals the lowest slot.
         let best = found.max_by_key(|found| (found.log, std::cmp::Reverse(found.slot)));
         return best.ok_or_else(|| {
-            "No voter answers with data of its own, so none can survive. Bring the volume of one \
-             back, or restore a backup."
+            "No responding voter has its data, so none can be the survivor. Restore the volume \
+             of a voter, or restore a backup."
                 .to_owned()
         });
     };
     let mut voters = facts.observed.record.last_voters();
     let Some((_, member)) = voters.find(|(at, _)| *at == slot) else {
         return Err(format!(
-            "Ordinal {slot} had no voter when the members were last seen, so it cannot survive. Name \
-             another one."
+            "Ordinal {slot} had no voter in the last known membership, so it cannot be the \
+             survivor. Choose another ordinal."
         ));
     };
     candidate(facts, slot, member)
@@ -167,13 +171,16 @@ fn candidate(facts: &Facts, slot: Slot, member: MemberId) -> Result<Candidate, S
     let joined = node.filter(|_| facts.is_joined(slot, member));
     let epoch = facts.observed.record.epoch;
     let Some(node) = joined.filter(|node| node.epoch == epoch && node.log.index > 0) else {
-        return Err(format!("{words}: it cannot survive. Name another ordinal."));
+        return Err(format!(
+            "{words}. It cannot be the survivor. Choose another ordinal."
+        ));
     };
     let volume = facts.volume(slot).ok().flatten();
     let stamp = volume.and_then(|volume| volume.stamp.as_ref());
     if stamp.is_none_or(|stamp| stamp.member != member || stamp.slot != slot) {
         return Err(format!(
-            "The volume of {} is not marked as that of member {member}: it cannot survive.",
+            "The volume of {} is not annotated as belonging to member {member}, so that member \
+             cannot be the survivor.",
             facts.pod(slot)
         ));
     }
@@ -229,7 +236,7 @@ fn resume(facts: &Facts, recovery: &Recovery, verdicts: &mut Vec<Verdict>) -> De
     // It may have begun with a template that has been corrected since.
     match update::broken(facts, verdicts) {
         Decision::Act(step) => Decision::Act(step),
-        _ => wait(facts, recovery, "does not answer yet".to_owned()),
+        _ => wait(facts, recovery, "is not responding yet".to_owned()),
     }
 }
 
@@ -253,7 +260,7 @@ fn recovering(facts: &Facts, recovery: &Recovery, what: String) -> Note {
     note(
         Reason::Recovering,
         format!(
-            "Epoch {} is to begin from member {} ({}); {what}",
+            "Recovering into epoch {} from member {} ({}); {what}",
             recovery.new_epoch,
             recovery.member,
             facts.pod(recovery.slot)
@@ -285,7 +292,8 @@ fn finish(facts: &Facts, recovery: &Recovery, view: &MembershipView) -> Decision
         return Decision::Halt(recovering(
             facts,
             recovery,
-            "another membership answers in that epoch. A human has to look.".to_owned(),
+            "a different membership already responds in that epoch. Investigate this manually."
+                .to_owned(),
         ));
     }
     Decision::Act(Step::Latch(Latch::Recovered {
@@ -300,7 +308,7 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
         return Some(wait(
             facts,
             recovery,
-            "waits: the pods could not be read".to_owned(),
+            "is waiting, because the pods could not be read".to_owned(),
         ));
     };
     let old = |epoch: Option<u64>| epoch.is_none_or(|epoch| epoch < recovery.new_epoch);
@@ -340,9 +348,9 @@ fn restart_lives(facts: &Facts, recovery: &Recovery) -> Option<Decision> {
             facts,
             recovery,
             format!(
-                "waits until these have ended: {}. One on a node that cannot be reached may still \
-                 serve: delete its Node object once the node is off, or repeat the request \
-                 with force=true",
+                "is waiting for these pods to terminate: {}. A pod on an unreachable node may \
+                 still be serving. Delete the Node object once the node is powered off, or \
+                 repeat the request with force=true",
                 left.join(", ")
             ),
         ));
@@ -374,14 +382,14 @@ fn tell(facts: &Facts, recovery: &Recovery, node: &NodeView) -> Decision {
             wait(
                 facts,
                 recovery,
-                "has begun it, and is not heard as its leader yet".to_owned(),
+                "has started the epoch, but has not reported itself as the leader yet".to_owned(),
             )
         }
         _ => wait(
             facts,
             recovery,
             format!(
-                "does not hold the member's data any more. Bring it back, or take the recovery back: \
+                "no longer holds the member's data. Restore the data, or cancel the recovery: \
                  {}={}",
                 crate::crd::ANNOTATION_ABORT_OPERATION,
                 recovery.token
@@ -410,7 +418,7 @@ pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, Stri
             return said(
                 false,
                 &format!(
-                    "it runs and has its data, up to entry {} of term {}",
+                    "it is running and has its data, up to entry {} of term {}",
                     log.index, log.term
                 ),
             );
@@ -419,7 +427,7 @@ pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, Stri
         Some((NodeState::Joined { .. } | NodeState::Removed { .. }, _)) => {
             return said(
                 true,
-                "its data directory is that of another or former member",
+                "its data directory belongs to another or a former member",
             );
         }
         Some((
@@ -428,33 +436,33 @@ pub fn what_is_known(facts: &Facts, slot: Slot, member: MemberId) -> (bool, Stri
                 ..
             },
             _,
-        )) => return said(false, "it repairs its data"),
+        )) => return said(false, "it is repairing its data"),
         Some((NodeState::Refusing { message, .. }, _)) => {
-            return said(true, &format!("it does not take part: {message}"));
+            return said(true, &format!("it is not participating: {message}"));
         }
         None => {}
     }
     let runs = facts.is_occupied(slot);
     if !runs && facts.volume(slot) == Ok(None) {
-        return said(true, "its volume is gone");
+        return said(true, "its volume is missing");
     }
     let Some(life) = facts.life(slot) else {
         let slots = facts.observed.slots.known();
         let refused = slots.and_then(|slots| slots.refused.as_deref());
         let refused = refused.map(|why| why.trim_end_matches('.'));
-        return said(false, refused.unwrap_or("it is not started yet"));
+        return said(false, refused.unwrap_or("it has not started yet"));
     };
     let trouble = life.trouble.as_deref().unwrap_or("see its events");
     let trouble = trouble.trim_end_matches('.');
     match &life.state {
-        LifeState::Dead(death) => said(true, &format!("its process ended with {}", death.exit)),
+        LifeState::Dead(death) => said(true, &format!("its process exited with {}", death.exit)),
         LifeState::CrashLooping { exit, .. } => said(
             true,
-            &format!("its process ends again and again, with {exit}"),
+            &format!("its process keeps exiting, most recently with {exit}"),
         ),
         LifeState::Pending(_) => said(true, &format!("it cannot be started: {trouble}")),
-        LifeState::Starting => said(false, "it starts"),
-        LifeState::Stopping => said(false, "it stops"),
-        LifeState::Running => said(false, "it runs and does not answer"),
+        LifeState::Starting => said(false, "it is starting"),
+        LifeState::Stopping => said(false, "it is stopping"),
+        LifeState::Running => said(false, "it is running but not responding"),
     }
 }

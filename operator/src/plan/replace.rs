@@ -1,8 +1,8 @@
-//! Replacement of one lost member in place, on positive evidence only.
+//! Replaces one lost member in its slot, and only on positive evidence.
 //!
-//! Unreachable is not absent: a timeout, a pending pod or a dead process is no evidence, however
-//! long it lasts (H8, H59). Evidence is a volume that is not there or not the member's, a node that
-//! says so itself, or a human's word.
+//! An unreachable member is not a lost member. A timeout, a pending pod or a dead process is not
+//! evidence, however long it lasts (H8, H59). Evidence is a volume that is missing or belongs to
+//! another member, a report from the node itself, or a user's request.
 
 use super::guard::{CHOOSE_VICTIM, REMOVE_LEARNER, REMOVE_VOTER, pass};
 use super::newcomer::{self, Arrival};
@@ -58,7 +58,7 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
     }
     let volume = facts.volume(slot).ok().flatten();
     if volume.is_some_and(|volume| volume.node_gone) {
-        let what = "its volume is tied to a node that is gone";
+        let what = "its volume is bound to a node that no longer exists";
         return found(what.to_owned(), repair.node_gone);
     }
     by_exits(facts, slot).and_then(|what| found(what, repair.crash_loop))
@@ -72,17 +72,21 @@ fn about(facts: &Facts, member: MemberId, slot: Slot) -> Option<Evidence> {
 fn by_volume(facts: &Facts, member: MemberId, slot: Slot) -> Option<String> {
     let volume = facts.volume(slot).ok()?;
     if volume.is_some_and(|volume| volume.deleting) {
-        return Some("its volume is being deleted, and goes with its pod".to_owned());
+        return Some("its volume is being deleted and will be lost when its pod stops".to_owned());
     }
     if facts.is_joined(slot, member) {
         return None;
     }
     let runs = facts.life(slot).map(|life| &life.state) == Some(&LifeState::Running);
     match volume.map(|volume| &volume.stamp) {
-        None => (!runs).then(|| "its volume is gone".to_owned()),
+        None => (!runs).then(|| "its volume is missing".to_owned()),
         Some(None) => None,
-        Some(Some(stamp)) => (stamp.member != member)
-            .then(|| format!("its volume is stamped for member {}", stamp.member)),
+        Some(Some(stamp)) => (stamp.member != member).then(|| {
+            format!(
+                "its volume is annotated as belonging to member {}",
+                stamp.member
+            )
+        }),
     }
 }
 
@@ -93,7 +97,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
         NodeState::Joined { member: other, .. } | NodeState::Removed { member: other, .. }
             if *other != member && facts.member(*other).is_none() =>
         {
-            let what = format!("its directory is that of former member {other}");
+            let what = format!("its data directory belongs to former member {other}");
             Some((what, repair.lost_volume))
         }
         NodeState::Refusing {
@@ -101,7 +105,7 @@ fn by_node(facts: &Facts, member: MemberId, slot: Slot) -> Option<(String, Repai
             message,
             ..
         } => {
-            let what = format!("its directory is an old copy: {message}");
+            let what = format!("its data directory is an old copy: {message}");
             Some((what, repair.lost_volume))
         }
         _ => None,
@@ -121,7 +125,7 @@ fn by_exits(facts: &Facts, slot: Slot) -> Option<String> {
         _ => return None,
     };
     (ends >= threshold)
-        .then(|| format!("its process ended {ends} times in a row, last with {exit}"))
+        .then(|| format!("its process exited {ends} times in a row, most recently with {exit}"))
 }
 
 /// A lost voter is to be replaced: an operation that can begin again makes way for that.
@@ -162,13 +166,13 @@ pub(super) fn decide(facts: &Facts, verdicts: &mut Vec<Verdict>) -> Decision {
         if facts.voters.len() == 1 {
             // Growing is what helps, and must not wait for this.
             let message = format!(
-                "{place} is to be replaced and is the only voter: {what}. Raise spec.replicas to 3; it \
-                 is replaced once others hold the data."
+                "{place} must be replaced, but it is the only voter: {what}. Raise spec.replicas \
+                 to 3; it will be replaced once other members hold the data."
             );
             return Decision::Mention(note(Reason::MemberLost, message));
         }
         if let Err(refusal) = pass(CHOOSE_VICTIM, facts, member, verdicts) {
-            let message = format!("{place} is to be replaced: {what}. {}", refusal.message);
+            let message = format!("{place} must be replaced: {what}. {}", refusal.message);
             return Decision::Wait(note(refusal.reason, message));
         }
         return begin(facts, slot, member, what);
@@ -230,7 +234,7 @@ fn remove(
         return end(operation, Outcome::Aborted);
     }
     if !lost {
-        let message = format!("Whether member {member} is lost could not be read.");
+        let message = format!("Cannot determine whether member {member} is lost.");
         return Decision::Wait(note(Reason::Unreachable, message));
     }
     if let Some(decision) = transfer(facts, operation, replace) {

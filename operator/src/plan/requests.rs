@@ -1,11 +1,11 @@
-//! Requests for one thing each: carried out once, written down with what became of
-//! them, then taken off the object. Repeating one verbatim changes nothing, so that a
-//! repository which is applied again and again repeats nothing.
+//! One-time requests by annotation. Each is executed once, recorded with its result, and removed.
 //!
-//! What is over is written down and taken off behind the operation in flight, which it never
-//! disturbs. Replacements are carried out by the rule for lost members, aborts by the operation
-//! itself. Leadership moves behind all other rules: a leader that refuses to hand over is asked
-//! again and again, and nothing that keeps members alive may wait for it.
+//! Repeating an identical request has no effect, so a GitOps tool can reapply it safely.
+//!
+//! Finished requests are recorded and removed at a lower priority than the current operation, so
+//! they never disturb it. The rule for lost members executes replacements, and an operation handles
+//! its own abort. Leadership transfer runs after all other rules, because a rejected transfer is
+//! retried indefinitely and must not delay repairs.
 
 use super::{Decision, Facts, Step, Verdict};
 use crate::desired::{Asks, Once, ReplaceRequest};
@@ -67,13 +67,13 @@ fn result(facts: &Facts, request: &Once) -> Option<String> {
             let under_way = record.operation.as_ref().map(|operation| &operation.id);
             let recovering = record.recovery.as_ref().map(|recovery| &recovery.token);
             let is_open = [under_way, recovering].contains(&Some(&request.text));
-            (!is_open).then(|| "It is not in progress.".to_owned())
+            (!is_open).then(|| "That operation is not in progress.".to_owned())
         }
         Asks::Replace(ReplaceRequest { slot, member }) => {
             match facts.membership?.members.get(&member).map(|row| row.slot) {
                 Some(Some(at)) if at == slot => None,
                 Some(_) => Some(format!(
-                    "Member {member} is not that of {}: nothing was done.",
+                    "Member {member} does not belong to {}. Nothing was changed.",
                     facts.pod(slot)
                 )),
                 None => Some(format!("Member {member} is no longer a member.")),
@@ -83,11 +83,11 @@ fn result(facts: &Facts, request: &Once) -> Option<String> {
             let leader = facts.membership?.leader?;
             match candidate(facts, slot) {
                 Some(to) if to == leader => {
-                    Some(format!("Member {to} ({}) leads.", facts.pod(slot)))
+                    Some(format!("Member {to} ({}) is the leader.", facts.pod(slot)))
                 }
                 Some(_) => None,
                 None => Some(format!(
-                    "{} is no healthy voter: leadership stays with member {leader}.",
+                    "{} is not a healthy voter, so member {leader} remains the leader.",
                     facts.pod(slot)
                 )),
             }

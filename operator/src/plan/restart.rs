@@ -1,7 +1,7 @@
-//! Slots whose process has ended are started again, on their own volume only.
+//! Restarts a process that has exited, but only on its own volume.
 //!
-//! Never waits for anything else, because an operation may wait for the voter that is dead. A slot
-//! whose volume is missing, unstamped or somebody else's is not started: that is for `replace`.
+//! This rule never waits for an operation, because the operation may be waiting for the dead voter.
+//! If the volume is missing, unstamped or foreign, the slot is left to `replace`.
 
 use super::{Decision, Facts, Reason, Step, Verdict, note};
 use crate::ids::Slot;
@@ -41,7 +41,8 @@ fn ended(life: &InstanceView, death: &Death) -> Decision {
     Decision::Wait(note(
         Reason::CrashLooping,
         format!(
-            "{} ended with {}, {times} times in a row. Read its log; it is started again after a pause.",
+            "{} exited with {}, {times} times in a row. Check its log. It will be restarted \
+             after a backoff.",
             life.label, death.exit
         ),
     ))

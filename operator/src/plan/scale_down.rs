@@ -1,5 +1,4 @@
-//! Shrinking by one member: gated on the configuration that results, the leader
-//! last.
+//! Removes one member. The gate checks the resulting configuration, and the leader is removed last.
 
 use super::guard::{CHOOSE_VICTIM, REMOVE_VOTER, pass};
 use super::newcomer::vacate;

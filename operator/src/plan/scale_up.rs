@@ -1,4 +1,4 @@
-//! Growth by one member: the intent, and what is special about it.
+//! Adds one member: records the intent and handles the cases that are specific to scale-up.
 
 use super::guard::{ADD_LEARNER, pass};
 use super::newcomer::{self, Arrival};

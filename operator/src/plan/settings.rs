@@ -1,5 +1,7 @@
-//! Settings that members take while they run: their object is pushed like any other,
-//! no pod ends for them, and what a member says of itself tells when it has taken them.
+//! Settings that members reload at runtime.
+//!
+//! Their object is applied like any other, and no pod restarts. Each member reports when it has
+//! loaded them.
 
 use super::{Decision, Facts, Note, Reason, Verdict, note};
 use crate::observed::NodeView;
@@ -29,17 +31,19 @@ fn awaited(label: &str, node: &NodeView, wanted: &str) -> Option<Note> {
     }
     if let Some(problem) = &settings.problem {
         let text = format!(
-            "{label} keeps its previous settings, because it cannot use the new ones: \
-             {problem}. Correct the field of the spec that they come from."
+            "{label} keeps its previous settings, because it cannot use the new ones: {problem}. \
+             Correct the corresponding field in the spec."
         );
         return Some(note(Reason::SettingsRefused, text));
     }
     let text = match settings.digest {
         Some(_) => format!(
-            "{label} has not taken the newest settings yet, which takes up to two minutes and no \
-             restart."
+            "{label} has not loaded the latest settings yet. This takes up to two minutes and \
+             needs no restart."
         ),
-        None => format!("{label} began without a settings file; it gets one when it is restarted."),
+        None => format!(
+            "{label} started without a settings file. It will get one when it is restarted."
+        ),
     };
     Some(note(Reason::SettingsPending, text))
 }

@@ -1,8 +1,10 @@
-//! The effects a plan can ask for: one per pass, each safe to repeat.
+//! The steps that a plan can request. A pass applies at most one, and each is idempotent.
 //!
-//! Every effect on something that can be replaced names the life it means (`uid`), and every change
-//! of the membership names the configuration it was decided on (`expected`). A platform applies a
-//! step and decides nothing. Must not know: how any platform does it.
+//! A step on a replaceable object carries that object's `uid`. A membership change carries the
+//! configuration that it was planned on (`expected`). A platform applies steps and makes no
+//! decisions.
+//!
+//! Must not know: how a platform applies a step.
 
 use crate::certificates::{self, Use};
 use crate::crd::ANNOTATION_RECOVER_QUORUM;
@@ -281,8 +283,8 @@ impl Step {
                 // Whatever was in flight was of members that are gone.
                 if let Some(done) = next.recovery.take() {
                     let result = format!(
-                        "Epoch {epoch} began from member {}; what was acknowledged after entry {} \
-                         of its log is lost.",
+                        "Epoch {epoch} started from member {}. Writes that were acknowledged \
+                         after entry {} of its log are lost.",
                         done.member, done.last_index
                     );
                     next.remember(ANNOTATION_RECOVER_QUORUM, &done.token, result, *at);
@@ -295,7 +297,7 @@ impl Step {
             Step::ClearRecovery { token, at } => {
                 let same = |recovery: &mut Recovery| recovery.token == *token;
                 if let Some(done) = next.recovery.take_if(same) {
-                    let result = "It was called off before anything was lost.".to_owned();
+                    let result = "The recovery was canceled before any data was lost.".to_owned();
                     next.remember(ANNOTATION_RECOVER_QUORUM, &done.token, result, *at);
                 }
             }

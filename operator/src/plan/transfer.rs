@@ -1,4 +1,4 @@
-//! Leadership moves off a member that is to be removed.
+//! Transfers leadership away from a member that is about to be removed.
 
 use super::{Decision, Facts, Step};
 use crate::ids::MemberId;

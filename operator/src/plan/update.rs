@@ -1,9 +1,9 @@
-//! Members are restarted with the newest template, one by one, the leader last.
+//! Rolling update: restarts members with the latest template, one at a time and the leader last.
 //!
-//! Levels are compared, not events: a slot is due while it runs an older template. What does not
-//! serve is restarted at once and without a gate, because nothing can be lost by it and a bad
-//! template is mended that way (H44). What serves is stopped one at a time, each only while a
-//! quorum is there without it, and only once every restarted member serves again.
+//! The rule is level-triggered: it acts on any slot that runs an older template. A member that is
+//! not serving is restarted immediately and without a gate. That cannot reduce availability, and it
+//! is how a cluster recovers from a bad template (H44). A serving member is stopped only if the
+//! others form a quorum and every restarted member is serving again.
 
 use super::guard::{STOP, pass};
 use super::newcomer::label;
@@ -53,8 +53,8 @@ fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::N
     let trouble = facts.life(slot).and_then(|life| life.trouble.as_ref());
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
     let message = format!(
-        "{} does not run with the newest template{trouble}, so {} keeps the one that it has. Correct \
-         the spec; the update then goes on by itself.",
+        "{} fails to run with the latest template{trouble}, so {} keeps its current one. Correct \
+         the spec; the update then continues automatically.",
         facts.pod(slot),
         runs.label
     );
@@ -154,7 +154,7 @@ pub(super) fn resume(
         return end(operation, Outcome::Aborted);
     }
     let Some(revision) = revision(facts) else {
-        let message = "The platform has not taken the new template in yet.";
+        let message = "Waiting for the StatefulSet controller to process the latest template.";
         return Decision::Wait(note(Reason::Updating, message));
     };
     if *revision != update.revision {
@@ -294,8 +294,8 @@ fn waiting_for(
     let trouble = trouble.map_or_else(String::new, |trouble| format!(" ({trouble})"));
     if is_late(facts, update) {
         let message = format!(
-            "{what} was restarted and does not serve{trouble}. No other member is stopped. Look at its \
-             log and correct the spec; the update then continues by itself."
+            "{what} was restarted and is not serving{trouble}. No other member will be stopped. \
+             Check its log and correct the spec; the update then continues automatically."
         );
         return note(Reason::UpdateStalled, message);
     }

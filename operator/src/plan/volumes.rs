@@ -1,8 +1,8 @@
-//! A fresh volume for a newcomer, in a slot that may still hold another member's.
+//! Provides an empty volume for a new member, in a slot that may still hold an old one.
 //!
-//! A volume of a present member is never deleted. A volume nobody stamped is deleted only if
-//! an intent names it; otherwise it is taken over if the node on it says that it is empty, and left
-//! to a human if not. Assumes a known membership.
+//! The volume of a current member is never deleted. An unstamped volume is deleted only if an
+//! intent names it. Otherwise it is adopted if its node reports that it is empty, and left to the
+//! user if not. Assumes that the membership is known.
 
 use super::objects::raise_to;
 use super::{Decision, Facts, Reason, Step, note};
@@ -113,8 +113,8 @@ fn displace(
         return Decision::Wait(note(
             Reason::StaleVolume,
             format!(
-                "{} is that of member {}, which is still a member. Put it back where it belongs. Nothing \
-                 was changed.",
+                "{} belongs to member {}, which is still in the cluster. Return it to that \
+                 member's pod. Nothing was changed.",
                 facts.claim(slot, volume),
                 stamp.member
             ),

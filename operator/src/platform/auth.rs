@@ -1,6 +1,6 @@
-//! `spec.auth` with the passwords of its Secrets, as a member is told it.
+//! Combines `spec.auth` with the passwords from its Secrets into a request for a member.
 //!
-//! Must not know: where Secrets are kept.
+//! Must not know: where Secrets are stored.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,9 @@ pub(super) fn declaration(
         let of_secret = |name: &String| {
             password(secrets.get(name)).map_err(|why| {
                 format!(
-                    "Secret {name}, which spec.auth names, {why}. It needs a key `{PASSWORD}` of 1 \
-                     to {PASSWORD_BYTES_MAX} bytes; until then no user or role is changed."
+                    "Secret {name}, which spec.auth refers to, {why}. It needs a key \
+                     `{PASSWORD}` of 1 to {PASSWORD_BYTES_MAX} bytes. Until then, no user or \
+                     role is changed."
                 )
             })
         };

@@ -1,7 +1,9 @@
-//! The steps that are calls to members, and which member a call goes through: the same on every
-//! platform.
+//! Applies the steps that are calls to members, and chooses the member to call. All platforms share
+//! this code.
 //!
-//! Assumes an observation of this pass. Must not know: processes, pods.
+//! Assumes an observation from this pass.
+//!
+//! Must not know: processes, pods.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +51,7 @@ fn through(membership: &Seen<MembershipView>) -> Result<Slot, Error> {
     view.and_then(|view| {
         leader_slot(view).or_else(|| view.members.values().find_map(|member| member.slot))
     })
-    .ok_or_else(|| Error::Conflict("no member is known to send the change through".to_owned()))
+    .ok_or_else(|| Error::Conflict("no member is available to receive the change".to_owned()))
 }
 
 impl<A: Addresses> Members<A> {
@@ -202,7 +204,7 @@ impl<A: Addresses> Members<A> {
                 };
             }
             other => {
-                let text = format!("{} is no call to a member", other.name());
+                let text = format!("step {} is not a member call", other.name());
                 return Err(Error::Refused(text));
             }
         };

@@ -1,5 +1,6 @@
-//! Where time, randomness and connections to members enter a pass: the planner receives values.
-//! The simulator stands in for all three.
+//! The source of time, randomness and member connections for a pass.
+//!
+//! The planner receives only values. The simulator replaces all three.
 
 use std::time::Duration;
 

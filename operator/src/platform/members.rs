@@ -1,7 +1,9 @@
-//! Calls to members: the admin service, on whatever addresses a platform gives its slots.
+//! The client of the members' admin service, at the addresses that a platform provides.
 //!
-//! Answers are turned into the planner's words here; what an answer means is decided elsewhere. A
-//! call that changes something is made once. Must not know: processes, pods, files.
+//! This module converts responses into the planner's types but does not interpret them. A mutating
+//! call is never retried.
+//!
+//! Must not know: processes, pods, files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -146,7 +148,7 @@ impl<A: Addresses> Members<A> {
 
     fn channel(&self, slot: Slot, url: &str) -> Result<Channel, Status> {
         let endpoint = Endpoint::from_shared(url.to_owned())
-            .map_err(|error| Status::internal(format!("{url} is no address: {error}")))?;
+            .map_err(|error| Status::internal(format!("{url} is not a valid address: {error}")))?;
         let endpoint = endpoint.connect_timeout(IDENTITY_TIMEOUT).tcp_nodelay(true);
         match &self.security {
             Security::Plain => Ok(endpoint.connect_lazy()),
@@ -211,7 +213,7 @@ impl<A: Addresses> Members<A> {
 
     /// The membership by a linearizable read, from the first of these slots that can tell.
     pub async fn membership(&mut self, slots: &[Slot]) -> Seen<MembershipView> {
-        let mut silence = "no member runs that could be asked".to_owned();
+        let mut silence = "no member is running".to_owned();
         for slot in slots {
             let view = match self.membership_of(*slot).await {
                 Ok(view) => view,
@@ -252,7 +254,7 @@ async fn limited<T>(
     match io::within(limit, call).await {
         Some(answer) => answer.map(Response::into_inner),
         None => Err(Status::deadline_exceeded(format!(
-            "no answer within {limit:?}"
+            "no response within {limit:?}"
         ))),
     }
 }
@@ -262,7 +264,7 @@ pub(super) fn settle(through: Slot, answer: pb::ChangeResponse) -> Result<(), Er
     match answer.outcome {
         Some(Outcome::Changed(_)) => Ok(()),
         Some(Outcome::ConfigChanged(now)) => Err(Error::Conflict(format!(
-            "the membership has moved on to config index {}",
+            "the membership has changed and is now at config index {}",
             now.config_index
         ))),
         Some(Outcome::Refused(refused)) => Err(match refused.reason() {
@@ -270,7 +272,7 @@ pub(super) fn settle(through: Slot, answer: pb::ChangeResponse) -> Result<(), Er
             _ => Error::Refused(refused.message),
         }),
         None => Err(Error::Unanswered(format!(
-            "ordinal {through} gave an empty answer"
+            "ordinal {through} sent an empty response"
         ))),
     }
 }
@@ -299,8 +301,8 @@ fn why(status: &Status, security: &Security) -> String {
         && (shown.not_before_s..=shown.not_after_s).contains(&(now().0 / 1000))
     {
         return format!(
-            "its clock differs from the operator's: it refuses a certificate that is valid from {} \
-             until {}. Set the clocks of both nodes by NTP",
+            "its clock differs from the operator's: it rejects a certificate that is valid from \
+             {} until {}. Synchronize the clocks of both nodes with NTP",
             utc(shown.not_before_s),
             utc(shown.not_after_s)
         );
@@ -371,7 +373,9 @@ fn state(answer: &pb::IdentityResponse) -> Result<NodeState, Status> {
     let member = Some(MemberId(answer.member_id)).filter(|member| member.0 != 0);
     let both = || {
         cluster_uuid.zip(member).ok_or_else(|| {
-            Status::internal("it claims to be a member and does not say which, of which cluster")
+            Status::internal(
+                "it reports being a member, but without a member ID or cluster identity",
+            )
         })
     };
     let refusing = |why| NodeState::Refusing {
@@ -399,7 +403,11 @@ fn state(answer: &pb::IdentityResponse) -> Result<NodeState, Status> {
         pb::State::Repairing => refusing(Refusing::Busy),
         pb::State::Refusing => refusing(Refusing::RolledBack),
         pb::State::Fenced => refusing(Refusing::Fenced),
-        pb::State::Unspecified => return Err(Status::internal("it is in a state unknown here")),
+        pb::State::Unspecified => {
+            return Err(Status::internal(
+                "it reports a state that this operator does not recognize",
+            ));
+        }
     })
 }
 

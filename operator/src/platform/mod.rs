@@ -1,4 +1,4 @@
-//! The places a cluster can live: each turns observation and steps into reads and effects.
+//! The platforms that a cluster can run on. Each observes the live state and applies steps.
 
 mod auth;
 mod calls;

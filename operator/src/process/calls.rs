@@ -1,7 +1,6 @@
-//! Calls of the Kubernetes API, counted where all of them pass: between the client and its
-//! connection. Their answers tell the time.
+//! Client middleware that counts Kubernetes API requests and reads the time from their responses.
 //!
-//! Must not know: who calls, and why.
+//! Must not know: the caller or the purpose of a request.
 
 use http::{Method, Request, Response, header};
 use kube::Client;

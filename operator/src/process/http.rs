@@ -1,7 +1,9 @@
-//! `/healthz`, `/readyz` and `/metrics`, on one plain port.
+//! Serves `/healthz`, `/readyz` and `/metrics` on one plaintext port.
 //!
-//! Healthy: the loop goes round. Ready: the API server answered and knows our resource; an operator
-//! that waits for the Lease is ready too. Must not know: clusters.
+//! The operator is healthy while its main loop makes progress. It is ready once the API server has
+//! responded and serves the KvCluster resource, even while it waits for the Lease.
+//!
+//! Must not know: clusters.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -79,7 +81,7 @@ async fn healthz(State(board): State<Board>) -> impl IntoResponse {
         age if age < HUNG => (StatusCode::OK, "ok\n".to_owned()),
         age => (
             StatusCode::SERVICE_UNAVAILABLE,
-            format!("the loop has not gone round for {} s\n", age.as_secs()),
+            format!("the main loop has been stalled for {} s\n", age.as_secs()),
         ),
     }
 }

@@ -1,8 +1,8 @@
-//! Which of several operators works: a Lease, renewed by compare-and-set.
+//! Leader election among operator instances, with a Lease that is renewed by compare-and-set.
 //!
-//! It only keeps two operators from doing the same work. Nothing that is true of a cluster depends
-//! on it (H51): every step is safe while two operators run. A candidate trusts no clock of another
-//! machine: it waits until a holder has not renewed for the whole duration by its own clock.
+//! The Lease only prevents duplicate work. Safety does not depend on it (H51), because every step
+//! is safe with two active operators. A candidate trusts only its own clock: it waits until it has
+//! seen no renewal for the full lease duration.
 
 use std::time::Duration;
 
@@ -51,7 +51,9 @@ impl Elector {
             match self.attempt().await {
                 Ok(Some(transitions)) => return transitions,
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, lease = self.name, "the lease cannot be had"),
+                Err(error) => {
+                    tracing::warn!(%error, lease = self.name, "cannot acquire the Lease");
+                }
             }
             sleep(RETRY).await;
         }
@@ -68,7 +70,7 @@ impl Elector {
                         renewed = Instant::now();
                         break None;
                     }
-                    Ok(None) => break Some("another operator has it".to_owned()),
+                    Ok(None) => break Some("another operator holds it".to_owned()),
                     Err(error) if renewed.elapsed() >= GIVE_UP => break Some(error),
                     Err(_) => sleep(RETRY.min(GIVE_UP.saturating_sub(renewed.elapsed()))).await,
                 }
@@ -100,7 +102,7 @@ impl Elector {
     async fn attempt(&mut self) -> Result<Option<i32>, String> {
         match timeout(ATTEMPT, self.once()).await {
             Ok(outcome) => outcome.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {ATTEMPT:?}")),
+            Err(_) => Err(format!("no response within {ATTEMPT:?}")),
         }
     }
 

@@ -1,7 +1,8 @@
-//! What Prometheus sees: about the operator, and about each cluster as its status says.
+//! Prometheus metrics about the operator, and about each cluster as its status reports it.
 //!
-//! Label values are closed sets, but for the clusters' names; the series of a cluster go with it.
-//! Must not know: who reads them.
+//! Label values are closed sets, except for cluster names. A cluster's series are deleted with it.
+//!
+//! Must not know: what scrapes them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,43 +49,67 @@ struct Shown {
 /// A family: its name without the prefix, its labels, what it says.
 type Family = (&'static str, &'static [&'static str], &'static str);
 
-const RECONCILES: Family = ("reconciles_total", &["result"], "Passes by outcome.");
+const RECONCILES: Family = (
+    "reconciles_total",
+    &["result"],
+    "Reconcile passes by outcome.",
+);
 const ERRORS: Family = (
     "reconcile_errors_total",
     &["category"],
-    "Failures of passes and steps by kind.",
+    "Failed reconcile passes and steps by kind.",
 );
-const DURATION: Family = ("reconcile_duration_seconds", &[], "How long a pass took.");
+const DURATION: Family = (
+    "reconcile_duration_seconds",
+    &[],
+    "Duration of reconcile passes in seconds.",
+);
 const STEPS: Family = (
     "steps_total",
     &["step", "result"],
-    "Steps by name and outcome.",
+    "Reconcile steps by name and outcome.",
 );
-const REFUSALS: Family = ("refusals_total", &["reason"], "Refusals by reason.");
+const REFUSALS: Family = (
+    "refusals_total",
+    &["reason"],
+    "Changes that the operator rejected, by reason.",
+);
 const API_REQUESTS: Family = (
     "api_requests_total",
     &["verb", "code"],
-    "Calls of the Kubernetes API by verb and status; `none` when no answer came.",
+    "Kubernetes API requests by verb and status code; `none` if there was no response.",
 );
-const QUEUE_DEPTH: Family = ("queue_depth", &[], "Clusters that wait for their turn.");
-const QUEUE_RUNNING: Family = ("queue_running", &[], "Passes that run.");
-const LEADER: Family = ("leader", &[], "1 while this operator works.");
-const WATCH_ERRORS: Family = ("watch_errors_total", &[], "Watches that failed.");
+const QUEUE_DEPTH: Family = (
+    "queue_depth",
+    &[],
+    "Clusters that are waiting to be reconciled.",
+);
+const QUEUE_RUNNING: Family = ("queue_running", &[], "Reconcile passes in progress.");
+const LEADER: Family = (
+    "leader",
+    &[],
+    "1 while this operator instance is the active one.",
+);
+const WATCH_ERRORS: Family = (
+    "watch_errors_total",
+    &[],
+    "Failed watches on the Kubernetes API.",
+);
 const LEADER_CHANGES: Family = (
     "cluster_leader_changes_total",
     &["namespace", "cluster"],
-    "Changes of a cluster's leader that were seen.",
+    "Leader changes that the operator has observed in a cluster.",
 );
 /// Families that every cluster has exactly one series of; the label is its name.
 const PLAIN: [Family; 5] = [
-    ("members_desired", &[], "Voting members wanted."),
+    ("members_desired", &[], "Desired number of voting members."),
     ("members", &[], "Voting members."),
     ("members_ready", &[], "Voting members that are ready."),
-    ("learners", &[], "Members that only receive."),
+    ("learners", &[], "Learners (non-voting members)."),
     (
         "version_skew",
         &[],
-        "Voting members that do not run the wanted version with the newest template.",
+        "Voting members that do not run the desired version with the latest template.",
     ),
 ];
 /// Families that a cluster has series of when there is something to say. What could not be looked
@@ -93,7 +118,7 @@ const MORE: [Family; 7] = [
     (
         "has_quorum",
         &[],
-        "1 while a quorum serves, 0 when it is known to be lost.",
+        "1 while the cluster has a quorum, 0 when the quorum is known to be lost.",
     ),
     (
         "has_leader",
@@ -113,17 +138,17 @@ const MORE: [Family; 7] = [
     (
         "operation_age_seconds",
         &["type"],
-        "Age of the operation in flight.",
+        "Age of the operation in progress, in seconds.",
     ),
     (
         "condition",
         &["type", "status", "reason"],
-        "1 for the status that each condition has, with its reason.",
+        "1 for the current status and reason of each condition.",
     ),
     (
         "certificate_expiry_seconds",
         &["certificate"],
-        "Time until a certificate that members use expires, or that of its authority.",
+        "Seconds until a member certificate or its CA expires.",
     ),
 ];
 

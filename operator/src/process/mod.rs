@@ -1,8 +1,16 @@
-//! The operator as a process: watches, queue, passes, Lease, pages.
+//! The operator process: watches, work queue, passes, leader election and HTTP endpoints.
 //!
-//! One task runs it all; passes of different clusters interleave in it and are bounded in number.
-//! Asked to stop, it begins no pass, lets those that run end, and gives the Lease back; killed, it
-//! leaves nothing that the next operator could not go on from. Must not know: the planner's rules.
+//! ```text
+//! watches ──> queue ──> worker: one pass ──> API server and members
+//!               ^          │
+//!               └──────────┘ requeue, with backoff after a failure
+//! ```
+//!
+//! Everything runs in one task, which interleaves a bounded number of passes for different
+//! clusters. On shutdown, the process starts no new pass, finishes the running ones, and releases
+//! the Lease. If it is killed, the next operator can resume from any state that it leaves.
+//!
+//! Must not know: the planner's rules.
 
 mod calls;
 mod http;
@@ -76,13 +84,14 @@ pub struct LeaseName {
 /// the Lease was lost.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), String> {
     let client = connect().await?;
-    let metrics = Metrics::new().map_err(|error| format!("the metrics: {error}"))?;
+    let metrics =
+        Metrics::new().map_err(|error| format!("cannot register the metrics: {error}"))?;
     let clock = Clock::default();
     let client = calls::counted(client, metrics.api_requests.clone(), clock.clone());
     let board: Board = Arc::new(Mutex::new(Shared {
         metrics,
         beat: Instant::now(),
-        waiting_for: Some("the API server has not answered yet".to_owned()),
+        waiting_for: Some("the API server has not responded yet".to_owned()),
     }));
     let listener = http::bind(settings.listen).await?;
     let (stopped, mut stopping) = signal::channel(false);
@@ -97,7 +106,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
     };
     let (served, ended) = futures_util::future::join(pages, work).await;
     ended?;
-    served.map_err(|error| format!("the pages on {}: {error}", settings.listen))
+    served.map_err(|error| format!("the HTTP server on {} failed: {error}", settings.listen))
 }
 
 /// Waits for the Lease, works while it is held, gives it back.
@@ -118,7 +127,7 @@ async fn lead(
     };
     tokio::select! {
         transitions = elector.acquire() => {
-            tracing::info!(identity = settings.identity, transitions, "this operator works now");
+            tracing::info!(identity = settings.identity, transitions, "now the active operator");
         }
         () = beat(board) => {}
         () = &mut stop => return Ok(()),
@@ -187,7 +196,7 @@ async fn work(
         let wake = queue.next().map_or(now + BEAT, |due| due.min(now + BEAT));
         tokio::select! {
             () = &mut stop => break,
-            why = &mut lost => return Err(format!("the lease was lost: {why}")),
+            why = &mut lost => return Err(format!("lost the leader election Lease: {why}")),
             Some((key, worker, ended)) = passes.next() => {
                 if ended != Ended::Gone {
                     idle.insert(key.clone(), worker);
@@ -234,7 +243,7 @@ fn take_in(
         Sign::Left(key) => queue.touch(key, now),
         Sign::Listed => on(board, |shared| shared.waiting_for = None),
         Sign::Failed(why) => {
-            tracing::warn!(error = why, "a watch failed and is begun again");
+            tracing::warn!(error = why, "a watch failed; restarting it");
             on(board, |shared| shared.metrics.watch_errors.inc());
         }
     }

@@ -1,8 +1,9 @@
-//! Which cluster is looked at next, and when. Pure: time comes in as a value.
+//! The work queue, which schedules the next pass of each cluster. Pure: time is an argument.
 //!
-//! One pass per cluster at a time and a bounded number in all, so that a cluster that never
-//! becomes ready delays no other (H54). Whoever fails waits longer each time. Must not know: what a
-//! pass does, what woke a cluster.
+//! Each cluster has at most one pass at a time, and the total is bounded. A cluster that never
+//! becomes ready therefore delays no other (H54). The backoff grows with each failure.
+//!
+//! Must not know: what a pass does, what triggered it.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,7 +1,9 @@
-//! What wakes a cluster: watches on its object, its set, its pods and its claims.
+//! Watches on KvClusters, StatefulSets, pods and PVCs, which trigger passes.
 //!
-//! They only wake: nothing they carry is believed (H50), and only metadata is asked for, so that an
-//! object that cannot be decoded stops nobody (H53). Must not know: what a pass does.
+//! The content of a watch event is never used for a decision (H50). Only metadata is requested, so
+//! an object that cannot be decoded blocks no other (H53).
+//!
+//! Must not know: what a pass does.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +95,9 @@ fn clusters(
             }
             Ok(watcher::Event::Init) => None,
             Ok(watcher::Event::InitDone) => Some(Sign::Listed),
-            Err(error) => Some(Sign::Failed(format!("the watch on KvClusters: {error}"))),
+            Err(error) => Some(Sign::Failed(format!(
+                "the watch on KvClusters failed: {error}"
+            ))),
         };
         std::future::ready(sign)
     });
@@ -135,7 +139,9 @@ where
             Ok(watcher::Event::Init | watcher::Event::InitDone) => None,
             Err(error) => {
                 let kind = K::kind(&());
-                Some(Sign::Failed(format!("the watch on {kind}s: {error}")))
+                Some(Sign::Failed(format!(
+                    "the watch on {kind}s failed: {error}"
+                )))
             }
         };
         std::future::ready(sign)

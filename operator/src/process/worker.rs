@@ -1,4 +1,4 @@
-//! One cluster between passes: a pass, and what is said about it in logs, metrics and events.
+//! Runs the passes of one cluster, and reports them in logs, metrics and events.
 //!
 //! Must not know: the queue, other clusters, the planner's rules.
 
@@ -68,7 +68,7 @@ impl Worker {
         let pass = reconcile(&mut self.platform, &mut self.memory);
         let outcome = timeout(PASS_TIMEOUT, pass).await.unwrap_or_else(|_| {
             Err(Error::Unanswered(format!(
-                "the pass took longer than {PASS_TIMEOUT:?}"
+                "reconciliation took longer than {PASS_TIMEOUT:?}"
             )))
         });
         let took = began.elapsed();
@@ -87,7 +87,7 @@ impl Worker {
             Ok(Some(pass)) => self.tell(tools, &pass).await,
             Ok(None) => {
                 on(&tools.board, |shared| shared.metrics.forget(&self.key));
-                tracing::info!(cluster = %self.key, "the cluster is gone");
+                tracing::info!(cluster = %self.key, "the cluster was deleted");
             }
             Err(error) => self.trouble(tools, &error).await,
         }
@@ -100,13 +100,15 @@ impl Worker {
         });
         let (cluster, category) = (&self.key, error.category());
         match error {
-            Error::Conflict(_) => tracing::info!(%cluster, %error, "the pass begins again"),
-            _ => tracing::warn!(%cluster, category, %error, "the pass failed"),
+            Error::Conflict(_) => {
+                tracing::info!(%cluster, %error, "conflict; retrying reconciliation");
+            }
+            _ => tracing::warn!(%cluster, category, %error, "reconciliation failed"),
         }
         if let Error::Unreadable(why) = error {
             let now = Time::from(tools.clock.now()).0.to_string();
             if let Err(error) = self.platform.report_unreadable(why, &now).await {
-                tracing::warn!(%cluster, %error, "that cannot be reported on the object");
+                tracing::warn!(%cluster, %error, "cannot report the error in the status");
             }
         }
     }
@@ -136,7 +138,7 @@ impl Worker {
                 }
                 (Some(step), Some(error @ Error::NotYet(_))) => {
                     let step_name = step.name();
-                    tracing::info!(%cluster, step = step_name, why = %error, "not yet");
+                    tracing::info!(%cluster, step = step_name, why = %error, "step is waiting");
                 }
                 (Some(step), Some(error)) => {
                     let (step_name, rule, category) = (step.name(), plan.rule, error.category());
@@ -144,7 +146,7 @@ impl Worker {
                 }
                 (None, _) if why != self.awaited => {
                     let reason = plan.notes.first().map_or("Idle", |note| note.reason.name());
-                    tracing::info!(%cluster, rule = plan.rule, reason, why, "nothing to do now");
+                    tracing::info!(%cluster, rule = plan.rule, reason, why, "no step to run");
                 }
                 (None, _) => {}
             }
@@ -193,9 +195,11 @@ impl Worker {
         match timeout(EVENT_TIMEOUT, publish).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(cluster = %self.key, reason = said.reason, %error, "no event");
+                tracing::warn!(cluster = %self.key, reason = said.reason, %error, "event dropped");
             }
-            Err(_) => tracing::warn!(cluster = %self.key, reason = said.reason, "no event in time"),
+            Err(_) => {
+                tracing::warn!(cluster = %self.key, reason = said.reason, "event timed out");
+            }
         }
     }
 }

@@ -1,7 +1,9 @@
-//! An API server in this process: objects by path, uids, versions, preconditions, and faults.
+//! An in-process Kubernetes API server with UIDs, resource versions, preconditions and injected
+//! faults.
 //!
-//! It knows what the operator uses: get, list by labels, create, merge patch, JSON patch,
-//! server-side apply, status, delete with preconditions. What a real one would refuse, it refuses.
+//! It supports the requests that the operator uses: get, list by labels, create, merge patch, JSON
+//! patch, server-side apply, status, and delete with preconditions. It rejects what a real API
+//! server would reject.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

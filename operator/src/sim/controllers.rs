@@ -1,7 +1,7 @@
-//! The controllers of Kubernetes that the operator relies on: StatefulSets, garbage collection, the
-//! protection of claims, and a provisioner.
+//! Simulates the Kubernetes controllers that the operator relies on: StatefulSets, garbage
+//! collection, PVC protection and a provisioner.
 //!
-//! Must not know: what runs in a pod. Whoever uses this brings a kubelet.
+//! Must not know: what runs in a pod. The caller provides a kubelet.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
-//! The seven main conditions, derived from values, each with a reason and a sentence.
+//! Derives the seven main conditions, each with a reason and a message.
 //!
-//! `Ready`, `Reconciling` and `Stalled` follow the conventions of kstatus, so that tools that know
-//! nothing of us can wait for a cluster (`ready.rs`); the other four say how its parts are. `True`
-//! is good, except for Reconciling and Stalled. `lastTransitionTime` moves only when `status`
-//! flips. All are present from the first write on.
+//! `Ready`, `Reconciling` and `Stalled` follow the kstatus conventions, so that generic tools can
+//! wait for a cluster (`ready.rs`). The other four describe parts of the cluster. `True` is the
+//! healthy status, except for Reconciling and Stalled. `lastTransitionTime` changes only when
+//! `status` does. All conditions are present from the first write.
 
 use super::ready::{ready, reconciling, stalled};
 use super::{Inputs, detailed, evidence, quorum_state, room};
@@ -77,7 +77,7 @@ pub(super) fn render_invalid(
         let (status, message) = match *type_ {
             "Ready" => ("False", invalid),
             "Stalled" => ("True", invalid),
-            "Reconciling" => ("False", "Nothing is done before the spec is valid."),
+            "Reconciling" => ("False", "Reconciliation starts once the spec is valid."),
             _ => ("Unknown", "The spec is not valid."),
         };
         finding(type_, status, "InvalidSpec", message)
@@ -129,7 +129,7 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
         return finding(type_, "False", "Hibernated", note.message.clone());
     }
     match quorum_state(facts, inputs) {
-        "True" => finding(type_, "True", "Serving", "A quorum of the members serves."),
+        "True" => finding(type_, "True", "Serving", "A quorum of members is serving."),
         "False" => finding(
             type_,
             "False",
@@ -171,7 +171,7 @@ fn place(facts: &Facts, id: MemberId) -> String {
     let slot = facts.member(id).and_then(|member| member.slot);
     match slot.map(|slot| (slot, facts.life(slot))) {
         Some((_, Some(life))) => format!("{id} ({})", life.label),
-        Some((slot, None)) => format!("{id} ({}, which does not run)", facts.pod(slot)),
+        Some((slot, None)) => format!("{id} ({}, not running)", facts.pod(slot)),
         None => id.to_string(),
     }
 }
@@ -244,13 +244,13 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
     let type_ = "TLSReady";
     let desired = inputs.desired;
     if !desired.tls_peer && !desired.tls_client {
-        let message = "The spec asks for no encryption.";
+        let message = "TLS is disabled in the spec.";
         return finding(type_, "True", "Disabled", message);
     }
     let uses = match &inputs.observed.encryption {
         Encryption::NotOffered => {
-            let message = "The spec asks for encryption, and members on this platform have none. Set \
-                           spec.tls.peer.mode and spec.tls.client.mode to Disabled if that is meant.";
+            let message = "The spec enables TLS, but this platform does not support it. To run \
+                without TLS, set spec.tls.peer.mode and spec.tls.client.mode to Disabled.";
             return finding(type_, "False", "NotInForce", message);
         }
         Encryption::Offered(Seen::Unknown(why)) => {
@@ -269,7 +269,7 @@ pub(super) fn tls_ready(inputs: &Inputs) -> Finding {
         return finding(type_, status, reason, message);
     }
     if uses.values().all(|view| view.answered == 0) {
-        let message = "No member could be asked which certificates it uses.";
+        let message = "No member has reported which certificates it uses.";
         return finding(type_, "Unknown", "Unreachable", message);
     }
     let ports = match (desired.tls_peer, desired.tls_client) {
@@ -312,8 +312,8 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let going: Vec<String> = going.map(|(slot, _)| facts.pod(*slot)).collect();
     if !going.is_empty() {
         let message = format!(
-            "The volumes of these pods are being deleted, and go as soon as the pods end: {}. Do not \
-             restart them; they are replaced one at a time while there is a quorum.",
+            "The volumes of these pods are being deleted and will be lost when the pods stop: \
+             {}. Do not restart them; they are replaced one at a time while there is a quorum.",
             going.join(", ")
         );
         return finding(type_, "False", "VolumeDeleting", message);
@@ -347,7 +347,7 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
             type_,
             "False",
             "Resizing",
-            format!("Every volume grows to {size}."),
+            format!("The volumes are growing to {size}."),
         ),
         false => finding(type_, "True", "Ready", "Every member has its volume."),
     }

@@ -119,8 +119,10 @@ fn tolerance(voters: usize, wanted: usize) -> Verdict {
     } else if voters < wanted {
         verdict("True", "ReducedTolerance", message)
     } else if voters.is_multiple_of(2) {
-        let message =
-            format!("{message} An even number tolerates no more failures than one fewer.");
+        let message = format!(
+            "{message} An even number of voters tolerates no more failures than the odd \
+                number below it."
+        );
         verdict("True", "ReducedTolerance", message)
     } else {
         verdict("False", "FullTolerance", message)

@@ -1,10 +1,11 @@
-//! What is known of each voter while no quorum answers: a lost quorum is a fact or an open
-//! question.
+//! Determines from each voter's state whether a missing quorum is known to be lost or is unknown.
 //!
-//! A voter counts as out only by positive evidence: its node says so itself, its volume is gone, or
-//! the platform cannot keep its process running. Silence is no evidence (H8), and neither is a pod
-//! that starts or stops. Assumes the voters as last published: nobody is left who could say
-//! otherwise. Must not know: what anybody decides; nothing is ever done because of this.
+//! A voter counts as down only on positive evidence: its node reports it, its volume is missing, or
+//! the platform cannot keep its process running. A missing response is not evidence (H8), and
+//! neither is a pod that is starting or stopping. The last published list of voters is used,
+//! because there is no quorum to provide a newer one.
+//!
+//! Must not know: the planner's decisions. The result is only reported, and never triggers a step.
 
 use super::Inputs;
 use super::conditions::noted;
@@ -44,7 +45,7 @@ pub(super) fn lost_quorum(facts: &Facts, inputs: &Inputs) -> Option<String> {
         .collect();
     let remedy = remedy(facts, inputs, &voters);
     Some(format!(
-        "{left} of {} voters can take part and {needed} are needed. {}. {remedy}",
+        "{left} of {} voters can participate and {needed} are needed. {}. {remedy}",
         voters.len(),
         words.join("; "),
     ))
@@ -78,8 +79,8 @@ fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String
         |is: fn(&Facts, Slot) -> bool| voters.iter().filter(|(slot, _)| is(facts, *slot)).count();
     let (lost, out_of_memory) = (count(has_lost_its_data), count(is_out_of_memory));
     if lost == voters.len() {
-        return "None of them has any data left: bring their volumes back, or delete the cluster and \
-                recreate it from a backup."
+        return "None of them has any data left: restore their volumes, or delete the cluster and \
+            recreate it from a backup."
             .to_owned();
     }
     if out_of_memory > 0 {
@@ -87,11 +88,12 @@ fn remedy(facts: &Facts, inputs: &Inputs, voters: &[(Slot, MemberId)]) -> String
             .to_owned();
     }
     if voters.len() == 1 {
-        return "The cluster serves again as soon as its pod runs.".to_owned();
+        return "The cluster will serve again as soon as its pod runs.".to_owned();
     }
     format!(
-        "Nothing is changed automatically: bring the missing members back. If they are gone for \
-         good, let one voter survive, and lose what it does not hold: {}",
+        "Nothing is changed automatically: bring the missing members back. If they are \
+         permanently lost, recover from one voter, which discards any writes that it does not \
+         have: {}",
         request(inputs)
     )
 }
@@ -109,7 +111,8 @@ fn request(inputs: &Inputs) -> String {
             )
         }
         None => format!(
-            "write into metadata.annotations of the manifest {ANNOTATION_RECOVER_QUORUM}: \"from=auto,epoch={epoch}\""
+            "add this to metadata.annotations in the manifest: {ANNOTATION_RECOVER_QUORUM}: \
+             \"from=auto,epoch={epoch}\""
         ),
     }
 }

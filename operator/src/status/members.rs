@@ -1,6 +1,6 @@
-//! The members table: one row per slot that has a life, a volume or a member, by slot number.
+//! The members table, with one row for each slot that has a pod, a volume or a member.
 //!
-//! Matched by ID and slot, never by position (H57).
+//! Rows are sorted by slot. They are matched by ID and slot, never by position (H57).
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,10 @@
-//! What a user sees: values go in, a whole status comes out, once, at the end of a pass.
+//! Builds the complete status once, at the end of a pass.
 //!
-//! PURE. Nothing is claimed that this pass did not read: what could not be read is `Unknown`,
-//! with the reason. Numbers that move all the time are rounded, so that a quiet cluster has a quiet
-//! status (H55). Must not know: who writes it where.
+//! Pure. The status reports only what this pass read. Anything unreadable is `Unknown`, with the
+//! reason. Constantly changing numbers are rounded, so that an idle cluster causes no status writes
+//! (H55).
+//!
+//! Must not know: how the status is written.
 
 mod conditions;
 mod detailed;

@@ -1,9 +1,9 @@
-//! Whether the cluster is what its spec asks for, whether something is being done about it, and
-//! whether nothing can be: `Ready`, `Reconciling`, `Stalled`.
+//! Derives the `Ready`, `Reconciling` and `Stalled` conditions.
 //!
-//! Of all that keeps a cluster from being ready the worst is said first: what stands until somebody
-//! changes something, then a quorum that is missing, then pods in trouble, then what is merely
-//! under way. Must not know: the other conditions.
+//! If several problems keep a cluster from being ready, the most severe is reported. The order is:
+//! problems that need user action, a missing quorum, failing pods, and operations in progress.
+//!
+//! Must not know: the other conditions.
 
 use super::conditions::{
     Finding, finding, life_in_trouble, lost_quorum_message, noted, quorum_message, with_trouble,
@@ -82,7 +82,7 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
 /// Members that are wanted and not there, or there and not ready.
 fn missing(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     let (voters, wanted) = (facts.voters.len(), inputs.desired.replicas);
-    let counted = format!("{voters} voting members, {wanted} wanted.");
+    let counted = format!("The cluster has {voters} voters, and the spec requests {wanted}.");
     if let Some(operation) = &inputs.record.operation
         && let OperationKind::Replace(replace) = &operation.kind
     {
@@ -131,7 +131,7 @@ pub(super) fn unready_voter(facts: &Facts, inputs: &Inputs) -> Option<String> {
 fn unfinished(inputs: &Inputs) -> Option<Said> {
     if let Some(operation) = &inputs.record.operation {
         let words = inputs.plan.notes.first().map(|note| note.message.clone());
-        let words = words.unwrap_or_else(|| format!("{} is under way.", operation.kind.name()));
+        let words = words.unwrap_or_else(|| format!("{} is in progress.", operation.kind.name()));
         return Some((doing(&operation.kind), words));
     }
     if let Some(message) = outdated_member(inputs) {
@@ -140,7 +140,7 @@ fn unfinished(inputs: &Inputs) -> Option<Said> {
     if let AuthView::Differences(Seen::Known(changes)) = &inputs.observed.auth
         && let Some(change) = changes.first()
     {
-        let message = format!("Users and roles are not as spec.auth says yet; next: {change}.");
+        let message = format!("Users and roles do not match spec.auth yet; next change: {change}.");
         return Some((Reason::AuthPending.name(), message));
     }
     let note = noted(inputs, &[Reason::SettingsPending, Reason::AuthPending])?;
@@ -159,7 +159,7 @@ pub(super) fn outdated_member(inputs: &Inputs) -> Option<String> {
     let mut versions = nodes.filter_map(|(slot, node)| Some((slot, &node.known()?.version)));
     let (slot, version) = versions.find(|(_, version)| *version != target)?;
     Some(format!(
-        "Ordinal {slot} runs {version}, {target} is wanted."
+        "Ordinal {slot} runs {version}, and the spec requests {target}."
     ))
 }
 
@@ -179,7 +179,7 @@ fn doing(kind: &OperationKind) -> &'static str {
 /// What stands until somebody changes something.
 fn refusal(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if let Some(invalid) = inputs.invalid {
-        let message = format!("{invalid}\nThe last valid spec stays in force.");
+        let message = format!("{invalid}\nThe last valid spec stays in effect.");
         return Some(("InvalidSpec", message));
     }
     if let Some(said) = failing(inputs) {
@@ -202,7 +202,7 @@ pub(super) fn foreign_member(facts: &Facts) -> Option<String> {
     let members = &facts.membership?.members;
     let (id, _) = members.iter().find(|(_, member)| member.slot.is_none())?;
     Some(format!(
-        "Member {id} has an address that is none of this cluster's pods; somebody else added it. \
+        "Member {id} was added outside the operator: its address matches no pod of this cluster. \
          Remove it with `quorate member remove {id}`."
     ))
 }
@@ -230,7 +230,7 @@ pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(note) = noted(inputs, &[Reason::Paused, Reason::Hibernated]) {
         return finding(type_, "False", note.reason.name(), note.message.clone());
     }
-    finding(type_, "False", "Idle", "Nothing is being done.")
+    finding(type_, "False", "Idle", "No operation is in progress.")
 }
 
 fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
@@ -288,7 +288,7 @@ pub(super) fn stalled(facts: &Facts, inputs: &Inputs) -> Finding {
     }
     let message = match quorum_state(facts, inputs) {
         "False" => "The quorum may return automatically. See the condition QuorumHealthy.",
-        _ => "Nothing is in the way.",
+        _ => "Nothing is blocking reconciliation.",
     };
     finding(type_, "False", "NotStalled", message)
 }
@@ -321,7 +321,7 @@ fn advice(warnings: &[String]) -> String {
         let words = warning.trim_end_matches('.').chars();
         words.take(WARNING_SHOWN_MAX).collect::<String>()
     });
-    let mut text = format!(" Worth knowing: {}", shown.collect::<Vec<_>>().join("; "));
+    let mut text = format!(" Warnings: {}", shown.collect::<Vec<_>>().join("; "));
     let more = warnings.len().saturating_sub(WARNINGS_SHOWN_MAX);
     if more > 0 {
         text.push_str(&format!("; and {more} more: see `quorate operator check`"));

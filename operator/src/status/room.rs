@@ -1,6 +1,8 @@
-//! Members that refuse writes for want of room: which, and what to do.
+//! Reports the members that reject writes because they are out of space, and the remedy.
 //!
-//! They go on serving reads, deletions and compaction. Must not know: the other conditions.
+//! These members still serve reads, deletes and compaction.
+//!
+//! Must not know: the other conditions.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,7 @@ pub(super) fn shortage(facts: &Facts, inputs: &Inputs) -> Option<String> {
         let pods = pods.join(", ");
         match shortage {
             Shortage::Quota { bytes } => format!(
-                "the quota of {} is used up ({pods}). {}; or delete keys and compact",
+                "the quota of {} is exhausted ({pods}). {}, or delete keys and compact",
                 show_bytes(bytes),
                 more_quota(inputs, bytes)
             ),
@@ -35,7 +37,7 @@ pub(super) fn shortage(facts: &Facts, inputs: &Inputs) -> Option<String> {
     });
     let said: Vec<String> = said.collect();
     let said = said.join(". Also, ");
-    (!said.is_empty()).then(|| format!("Writes that add data are refused: {said}."))
+    (!said.is_empty()).then(|| format!("Writes that add data are rejected: {said}."))
 }
 
 /// The field from which more quota comes.
@@ -47,7 +49,7 @@ fn more_quota(inputs: &Inputs, quota_bytes: u64) -> String {
         return format!("Raise spec.quotaBackendBytes, to at most {fits} ({shown})");
     }
     match spec.quota_backend_bytes.unwrap_or(0) {
-        0 => "Raise spec.storage.size, which the quota follows".to_owned(),
+        0 => "Raise spec.storage.size, which determines the quota".to_owned(),
         _ => "Raise spec.storage.size and spec.quotaBackendBytes".to_owned(),
     }
 }
@@ -56,6 +58,6 @@ fn more_quota(inputs: &Inputs, quota_bytes: u64) -> String {
 fn more_disk(inputs: &Inputs) -> &'static str {
     match inputs.observed.object.namespace {
         Some(_) => "Raise spec.storage.size",
-        None => "Make room on the disk",
+        None => "Free up disk space",
     }
 }

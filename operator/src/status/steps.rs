@@ -1,6 +1,6 @@
-//! What a step does, in the words of users of Kubernetes: the beginning of a sentence.
+//! Describes a step in Kubernetes terms, as the start of a sentence.
 //!
-//! Must not know: why it is done.
+//! Must not know: why the step is taken.
 
 use crate::certificates::Use;
 use crate::observed::Role;
@@ -11,15 +11,13 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
     let pod = |slot| facts.pod(slot);
     match step {
         Step::AddFinalizer | Step::DropFinalizer => "Writing the finalizer".to_owned(),
-        Step::Latch(Latch::Adopting { .. }) => {
-            "Taking the cluster over from its volumes".to_owned()
-        }
+        Step::Latch(Latch::Adopting { .. }) => "Adopting the cluster from its volumes".to_owned(),
         Step::Latch(_)
         | Step::WriteIntent(_)
         | Step::ClearIntent { .. }
         | Step::WriteRecovery(_)
         | Step::ClearRecovery { .. }
-        | Step::NoteRequest { .. } => "Writing down in the status what is being done".to_owned(),
+        | Step::NoteRequest { .. } => "Recording the operation in the status".to_owned(),
         Step::DropRequest { annotation, .. } => format!("Removing the annotation {annotation}"),
         Step::EnsureObject { name } => format!("Applying {name}"),
         Step::Certify { of, .. } => match of {
@@ -41,20 +39,20 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
         Step::ResizeVolume { slot, .. } => format!("Growing the volume of {}", pod(*slot)),
         Step::SetSlots { count: 0, .. } | Step::DeleteSlots => "Stopping all pods".to_owned(),
         Step::SetSlots { count, .. } => format!("Setting the number of pods to {count}"),
-        Step::OrphanSlots => "Recreating the StatefulSet around its running pods".to_owned(),
+        Step::OrphanSlots => "Recreating the StatefulSet without restarting its pods".to_owned(),
         Step::StopSlot { slot, .. } => format!("Stopping {}", pod(*slot)),
         Step::RestartSlot { slot, .. } => format!("Restarting {}", pod(*slot)),
         Step::LabelSlot { slot, role, .. } => match role {
-            Some(Role::Voter) => format!("Labelling {} as a voter", pod(*slot)),
-            Some(Role::Learner) => format!("Labelling {} as a learner", pod(*slot)),
+            Some(Role::Voter) => format!("Labeling {} as a voter", pod(*slot)),
+            Some(Role::Learner) => format!("Labeling {} as a learner", pod(*slot)),
             None => format!("Removing the role label of {}", pod(*slot)),
         },
         Step::Bootstrap { slot, .. } => format!("Creating the cluster on {}", pod(*slot)),
         Step::Recover { slot, .. } => format!("Recovering the quorum from {}", pod(*slot)),
         Step::MemberAdd { slot, .. } => format!("Adding {} to the cluster", pod(*slot)),
-        Step::Join { slot, .. } => format!("Letting {} join the cluster", pod(*slot)),
-        Step::Promote { member, .. } => format!("Making member {member} a voter"),
-        Step::TransferLeader { to, .. } => format!("Moving leadership to member {to}"),
+        Step::Join { slot, .. } => format!("Joining {} to the cluster", pod(*slot)),
+        Step::Promote { member, .. } => format!("Promoting member {member} to voter"),
+        Step::TransferLeader { to, .. } => format!("Transferring leadership to member {to}"),
         Step::MemberRemove { member, .. } => format!("Removing member {member} from the cluster"),
         Step::DeclareAuth { .. } => "Changing users and roles".to_owned(),
     }

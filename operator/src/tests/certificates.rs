@@ -1,15 +1,15 @@
-//! Rotation of certificates from outside: golden scripts over a small model of Secret and members,
-//! and the same model moved at random, with the invariant checked after every move.
+//! Black-box tests of certificate rotation on a small model of a Secret and its members. Golden
+//! scripts and random moves drive the model, and the invariant is checked after every move.
 //!
-//! | Command | What it does |
+//! | Command | Effect |
 //! |---|---|
-//! | `members "a,b,c"` | who there is, each with the files of the moment |
-//! | `steps` | the rotation's steps until it waits or rests |
-//! | `sync "a,b"` | members take the files of the moment |
-//! | `down a`, `up a` | a member that cannot be asked; it starts again with the files of the moment |
+//! | `members "a,b,c"` | creates the members, each with the current files |
+//! | `steps` | runs rotation steps until it waits or is idle |
+//! | `sync "a,b"` | these members load the current files |
+//! | `down a`, `up a` | a member becomes unreachable; it restarts with the current files |
 //! | `day N` | N days pass |
-//! | `grace N` | those who cannot be asked are given N days in each phase |
-//! | `request leaf\|authority` | by hand, once |
+//! | `grace N` | clients that cannot be queried get N days in each phase |
+//! | `request leaf\|authority` | requests one manual rotation |
 
 use crate::certificates::{
     AuthorityFacts, Facts, LeafFacts, MemberFacts, Phase, Request, Signer, Step, Trust, next,

@@ -1,5 +1,5 @@
-//! After any mix of crashes, lost replies, dead slots, lost volumes, moved leaders and edited
-//! specs, the cluster ends up as the spec says, and no invariant was broken on the way.
+//! Checks that the cluster converges to its spec without violating an invariant, after any mix of
+//! crashes, lost replies, dead slots, lost volumes, leader changes and spec edits.
 
 use crate::ids::Slot;
 use crate::plan::quorum;

@@ -1,9 +1,10 @@
-//! Every field of the spec does something, or is refused by name.
+//! Checks that every spec field either has an effect or is rejected by name.
 //!
-//! Each leaf of the schema is put into a manifest with two values. Either the validated spec or an
-//! object that is rendered from it must differ between the two, or the refusal names the field.
-//! Must not know: what a field means. The few that act elsewhere are in a table with the test that
-//! shows it.
+//! Each leaf of the schema is set to two different values. Either the validated spec or a rendered
+//! object must differ between the two, or the error must name the field. The few fields that act
+//! elsewhere are listed in a table with the test that covers them.
+//!
+//! Must not know: what a field means.
 
 use crate::crd::{KvCluster, schema};
 use crate::desired::Desired;

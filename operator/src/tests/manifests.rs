@@ -1,4 +1,4 @@
-//! Manifests: what is accepted, and what people are told about the rest.
+//! Tests of manifest validation and its error messages.
 
 use crate::crd::KvCluster;
 use crate::manifest::{MANIFEST_BYTES_MAX, parse};
@@ -92,7 +92,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec:\n  replicas: three",
-            "a.yaml:5:13: spec.replicas: `three` is text; a whole number",
+            "a.yaml:5:13: spec.replicas: `three` is a string; expected an integer",
         ),
         (
             "spec:\n  version: 0.3",
@@ -104,15 +104,15 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {storage: {size: 1Mi}}",
-            "spec.storage.size: 1Mi is too small; at least 64Mi",
+            "spec.storage.size: 1Mi is too small; use at least 64Mi",
         ),
         (
             "spec: {storage: {size: big}}",
-            "spec.storage.size: `big` is no size",
+            "spec.storage.size: `big` is not a size",
         ),
         (
             "spec: {storage: {whenScaled: Keep}}",
-            "`Keep` is not known; write one of Retain, Delete",
+            "`Keep` is not supported; use one of Retain, Delete",
         ),
         (
             "spec: {repair: {learnerDeadline: soon}}",
@@ -128,23 +128,23 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {config: {auto-compaction-retention: 1h}}",
-            "has a field of its own; use spec.autoCompaction.retention",
+            "has a dedicated field; use spec.autoCompaction.retention",
         ),
         (
             "spec: {config: {quota-backend-bytes: '1'}}",
-            "spec.config.quota-backend-bytes: has a field of its own; use spec.quotaBackendBytes",
+            "spec.config.quota-backend-bytes: has a dedicated field; use spec.quotaBackendBytes",
         ),
         (
             "spec: {env: [{name: A, value: b}, {name: ETCD_DATA_DIR, value: /x}]}",
-            "spec.env[1].name: `ETCD_DATA_DIR` is set by the operator; leave it out",
+            "spec.env[1].name: `ETCD_DATA_DIR` is set by the operator; remove it",
         ),
         (
             "spec: {env: [{name: ETCD_LOG_FORMAT, value: text}]}",
-            "spec.env[0].name: `ETCD_LOG_FORMAT` is set by the operator; leave it out",
+            "spec.env[0].name: `ETCD_LOG_FORMAT` is set by the operator; remove it",
         ),
         (
             "spec: {env: [{name: ETCD_AUTO_COMPACTION_RETENTION, value: '24'}]}",
-            "spec.env[0].name: `ETCD_AUTO_COMPACTION_RETENTION` has a field of its own; use \
+            "spec.env[0].name: `ETCD_AUTO_COMPACTION_RETENTION` has a dedicated field; use \
              spec.autoCompaction.retention",
         ),
         (
@@ -157,7 +157,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {autoCompaction: {mode: periodic}}",
-            "`periodic` is not known; write one of Periodic, Revision",
+            "`periodic` is not supported; use one of Periodic, Revision",
         ),
         (
             "spec: {quotaBackendBytes: -1}",
@@ -169,19 +169,19 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}}",
-            "spec.resources.requests.memory: 2Gi is more than the limit of 1Gi; raise",
+            "spec.resources.requests.memory: 2Gi exceeds the limit of 1Gi; raise",
         ),
         (
             "spec: {podMetadata: {labels: {team: team payments}}}",
-            "spec.podMetadata.labels.team: `team payments` cannot be the value of a label; use",
+            "spec.podMetadata.labels.team: `team payments` is not a valid label value; use",
         ),
         (
             "spec: {scheduling: {nodeSelector: {zone: -a}}}",
-            "spec.scheduling.nodeSelector.zone: `-a` cannot be the value of a label",
+            "spec.scheduling.nodeSelector.zone: `-a` is not a valid label value",
         ),
         (
             "spec: {podMetadata: {annotations: {a b: c}}}",
-            "spec.podMetadata.annotations: `a b` cannot be a name",
+            "spec.podMetadata.annotations: `a b` is not a valid key",
         ),
         (
             "spec: {bootstrap: {adopt: {clusterUUID: 01234567-89AB-CDEF-0123-456789ABCDEF}}}",
@@ -189,7 +189,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {auth: {enabled: true}}",
-            "spec.auth.rootSecretName: is needed when auth is enabled",
+            "spec.auth.rootSecretName: is required when auth is enabled",
         ),
         (
             "spec: {auth: {enabled: false, users: [{name: root}]}}",
@@ -197,7 +197,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {auth: {enabled: false, roles: [{name: a}, {name: a}]}}",
-            "spec.auth.roles[1].name: `a` is there twice",
+            "spec.auth.roles[1].name: `a` appears twice",
         ),
         (
             "spec: {auth: {enabled: false, users: [{name: a, roles: [root, b]}]}}",
@@ -229,7 +229,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {env: [{name: POD_NAME, value: a}]}",
-            "spec.env[0].name: `POD_NAME` is set by the operator; leave it out",
+            "spec.env[0].name: `POD_NAME` is set by the operator; remove it",
         ),
         (
             "spec: {extraVolumes: [{mountPath: /var/lib/quorate/, volume: {name: a, emptyDir: {}}}]}",
@@ -237,7 +237,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {extraVolumes: [{mountPath: /etc/quorate/tls, volume: {name: a, emptyDir: {}}}]}",
-            "spec.extraVolumes[0].mountPath: `/etc/quorate/tls` is no plain path outside of",
+            "spec.extraVolumes[0].mountPath: `/etc/quorate/tls` must be a normalized path outside",
         ),
         (
             "spec: {tls: {peer: {mode: Secret}}}",
@@ -245,13 +245,13 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {bootstrap: {}}",
-            "spec.bootstrap: exactly one of new, adopt is needed",
+            "spec.bootstrap: set exactly one of new, adopt",
         ),
         (
             "spec: {replicas: 1, replicas: 2}",
             "the key \"replicas\" appears twice",
         ),
-        ("spec: [1]", "spec: this is a list; fields are wanted here"),
+        ("spec: [1]", "spec: this is a list; expected an object"),
         ("spec: {", "a.yaml:"),
         ("", "spec: is missing"),
     ] {
@@ -303,9 +303,9 @@ fn manifest_must_contain_exactly_one_cluster() {
         (String::new(), "is empty; one KvCluster"),
         (
             one.replace("v1alpha1", "v2"),
-            "apiVersion: `quorate.dev/v2` is not known",
+            "apiVersion: `quorate.dev/v2` is not supported",
         ),
-        ("#".repeat(MANIFEST_BYTES_MAX + 1), "a manifest may have"),
+        ("#".repeat(MANIFEST_BYTES_MAX + 1), "a manifest can have"),
     ] {
         let error = check(&text).expect_err(expected);
         assert!(

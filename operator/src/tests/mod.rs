@@ -1,5 +1,5 @@
-//! The planner and both platforms as a whole: golden scripts over a small model of the world, the
-//! same model under random faults, and real passes against an API server in this process.
+//! Tests of the planner and both platforms: golden scripts on a small model, the same model under
+//! random faults, and real passes against an in-process API server.
 
 mod certificates;
 mod convergence;

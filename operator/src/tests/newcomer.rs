@@ -1,7 +1,7 @@
-//! What a newcomer reads when something is in the way: the line of `kubectl get`, the conditions
-//! that are not as they should be, and the events.
+//! Golden tests of what a user sees when a cluster has a problem: the `kubectl get` line, the
+//! unhealthy conditions and the events.
 //!
-//! Each case is a file in `tests/status`; `UPDATE_GOLDENFILES=1` writes them anew.
+//! Each case is a file in `tests/status`. `UPDATE_GOLDENFILES=1` regenerates them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -128,9 +128,10 @@ fn serving() -> (World, KvClusterStatus) {
 #[test]
 fn a_pending_volume() {
     let mut world = beginning();
-    let words = "its claim data-example-0 of StorageClass fast gets no volume: 0/1 nodes are \
-                 available: pod has unbound immediate PersistentVolumeClaims. `kubectl describe pvc \
-                 data-example-0` says why; most often the class does not exist or has no room.";
+    let words = "its PVC data-example-0 of StorageClass fast is not bound: 0/1 nodes are \
+                 available: pod has unbound immediate PersistentVolumeClaims. Run `kubectl \
+                 describe pvc data-example-0` for the cause; usually the StorageClass does not \
+                 exist or has no capacity.";
     let pending = LifeState::Pending(Pending::VolumeUnbound);
     let troubles = [(Slot(0), (pending, words))].into();
     let before = KvClusterStatus::default();
@@ -150,8 +151,9 @@ fn a_pending_volume() {
 #[test]
 fn an_image_that_is_not_found() {
     let world = beginning();
-    let words = "its image quorate/quorate:9.9.9 cannot be fetched: not found. Correct spec.image \
-                 or spec.version, or give the registry's credentials in spec.image.pullSecrets; the pod is then recreated.";
+    let words = "its image quorate/quorate:9.9.9 cannot be pulled: not found. Correct spec.image \
+                 or spec.version, or add the registry's credentials to spec.image.pullSecrets; \
+                 the pod is then recreated.";
     let pending = LifeState::Pending(Pending::Image);
     let troubles = [(Slot(0), (pending, words))].into();
     let before = KvClusterStatus::default();
@@ -166,8 +168,8 @@ fn an_image_that_is_not_found() {
 #[test]
 fn a_lost_quorum() {
     let (mut world, before) = serving();
-    let words = "no node takes it: 0/3 nodes are available. Free some room, add nodes, or ask \
-                 for less in spec.resources and spec.scheduling.";
+    let words = "it cannot be scheduled: 0/3 nodes are available. Free up resources, add nodes, \
+                 or relax spec.resources and spec.scheduling.";
     let pending = LifeState::Pending(Pending::Unschedulable);
     let troubles: Troubles = [
         (Slot(1), (pending.clone(), words)),

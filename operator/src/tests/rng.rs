@@ -1,4 +1,4 @@
-//! A small generator: the seed is the whole history.
+//! A small random number generator. Its seed determines the entire run.
 
 pub struct Rng(pub u64);
 

@@ -1,36 +1,36 @@
-//! Golden plan scripts: commands set the world up or move it on, the planner's answers follow
+//! Golden planner scripts. Commands set up or advance the model, and the planner's output follows
 //! `---`.
 //!
-//! | Command | What it does |
+//! | Command | Effect |
 //! |---|---|
-//! | `create N` | a new object that wants N members |
-//! | `template [bad=yes]` | from now on the platform has templates, and this is a new one |
-//! | `spec key=value…` | edits it: `replicas`, `size` (GiB), `paused`, `hibernate`, `retain`, `delete` |
-//! | `sizes HOW` | volumes have sizes; how they grow: `online`, `remounted`, `stubborn`, `refused`, … |
-//! | `forget` | somebody else deletes the set and leaves its lives alone |
-//! | `orphans yes` or `no` | the lives of a set that was deleted stay alone; the new set takes them over |
-//! | `run` | passes until nothing happens, without output |
-//! | `until STEP` | passes until the next step has that name, which is not taken |
-//! | `plan` | prints one pass, takes nothing |
-//! | `step [times=2]` | prints one pass and takes its step, twice if the first reply was lost |
-//! | `steps N` | the same N times |
-//! | `kill S`, `wipe S [stamp=yes]`, `drop S` | ends a process; empties a directory; removes a volume |
-//! | `cut S…`, `part S…`, `heal` | nodes we cannot reach; nor can the others; all can be reached |
-//! | `lag`, `wait MS` | the learner lags behind; time passes |
-//! | `recover [from=S] [epoch=N] [force=yes]` | a human asks for the recovery from a lost quorum |
-//! | `ask lead slot=S token=T`, `ask replace slot=S id=N`, `ask abort id=I` | a human asks for one thing |
-//! | `behind S`, `stick S` | its log ends early; what is stopped there does not end before `heal` |
-//! | `condemn S…`, `unmark S` | somebody deletes volumes in use; takes labels and stamp off |
-//! | `refuse STEP`, `allow` | steps of that name are refused; no longer |
-//! | `due NAME…` | objects around the set differ from what they should be |
-//! | `unfinalize` | somebody takes the finalizer off |
-//! | `strand S`, `jam`, `unjam` | the machine of a volume is gone; the leader refuses to hand over |
-//! | `intrude [S]`, `expel S` | somebody else adds a learner; removes the member in a slot |
-//! | `orphan` | somebody deletes the set and leaves what runs in it |
-//! | `lead SLOT`, `shrink N` | moves leadership; somebody else lowers the number of slots |
-//! | `settings DIGEST`, `deaf S [says=WHY]` | other settings to take while running; that slot does not take any before `heal` |
-//! | `provided missing\|good` | certificates of peers that somebody else keeps |
-//! | `remember`, `stale`, `fresh` | keeps the present membership; serves the kept one; no longer |
+//! | `create N` | creates an object with N replicas |
+//! | `template [bad=yes]` | enables templates on the platform, and sets a new one |
+//! | `spec key=value…` | edits `replicas`, `size` (GiB), `paused`, `hibernate`, `retain`, `delete` |
+//! | `sizes HOW` | enables volume sizes, growing as `online`, `remounted`, `stubborn`, `refused`, … |
+//! | `forget` | deletes the StatefulSet externally and keeps its pods |
+//! | `orphans yes` or `no` | pods of a deleted StatefulSet stay orphaned; the new one adopts them |
+//! | `run` | runs passes until the planner is idle, without output |
+//! | `until STEP` | runs passes until the next step has that name, without applying it |
+//! | `plan` | prints one pass and applies nothing |
+//! | `step [times=2]` | prints one pass and applies its step, twice if the first reply was lost |
+//! | `steps N` | repeats `step` N times |
+//! | `kill S`, `wipe S [stamp=yes]`, `drop S` | kills a process; empties a directory; removes a volume |
+//! | `cut S…`, `part S…`, `heal` | isolates nodes from the operator; also from peers; reconnects all |
+//! | `lag`, `wait MS` | the learner lags; time passes |
+//! | `recover [from=S] [epoch=N] [force=yes]` | requests quorum recovery |
+//! | `ask lead slot=S token=T`, `ask replace slot=S id=N`, `ask abort id=I` | makes a one-time request |
+//! | `behind S`, `stick S` | the slot's log is shorter; its pod cannot terminate until `heal` |
+//! | `condemn S…`, `unmark S` | deletes volumes that are in use; removes labels and stamp |
+//! | `refuse STEP`, `allow` | rejects steps with that name; accepts them again |
+//! | `due NAME…` | these supporting objects differ from the spec |
+//! | `unfinalize` | removes the finalizer |
+//! | `strand S`, `jam`, `unjam` | a volume's node is lost; the leader rejects transfers; it accepts them |
+//! | `intrude [S]`, `expel S` | adds a learner externally; removes a slot's member externally |
+//! | `orphan` | deletes the StatefulSet externally and leaves its pods running |
+//! | `lead SLOT`, `shrink N` | transfers leadership; lowers the slot count externally |
+//! | `settings DIGEST`, `deaf S [says=WHY]` | changes reloadable settings; the slot ignores them until `heal` |
+//! | `provided missing\|good` | sets the state of user-provided peer certificates |
+//! | `remember`, `stale`, `fresh` | saves the membership; serves the saved one; serves the current one |
 
 use std::error::Error;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! What the members' program says of settings, in tests: everything is well but the word `refused`.
+//! A stub settings validator for tests. It accepts everything except the word `refused`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Users, roles and Secrets for clients: every name once, and no role that nobody declares.
+//! Validates users, roles and client Secrets: names must be unique, and roles must be declared.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ const ROOT: &str = "root";
 pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
     let Some(auth) = &spec.auth else { return };
     if auth.enabled && auth.root_secret_name.is_none() {
-        let problem = "is needed when auth is enabled; name a Secret with the key `password`";
+        let problem = "is required when auth is enabled; name a Secret with the key `password`";
         found.refuse("spec.auth.rootSecretName", problem);
     }
     let (users, roles) = (auth.users.iter().flatten(), auth.roles.iter().flatten());
@@ -30,22 +30,22 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
         for (at, permission) in role.permissions.iter().enumerate() {
             if permission.key.is_some() == permission.prefix.is_some() {
                 let path = format!("spec.auth.roles[{index}].permissions[{at}]");
-                found.refuse(path, "exactly one of key, prefix is needed");
+                found.refuse(path, "set exactly one of key, prefix");
             }
         }
     }
     if auth.enabled && spec.tls.peer.mode == TlsMode::Disabled {
         found.warn(
-            "spec.auth: without spec.tls.peer, whoever reaches the peer or admin port needs no \
-             user, and passwords travel there in the clear",
+            "spec.auth: without spec.tls.peer, the peer and admin ports require no \
+             authentication, and passwords cross them unencrypted",
         );
     }
 }
 
 pub(super) fn check_client_secrets(cluster: &str, spec: &KvClusterSpec, found: &mut Findings) {
     if !spec.client_secrets.is_empty() && spec.tls.client.mode != TlsMode::OperatorManaged {
-        let problem = "needs spec.tls.client.mode OperatorManaged; with other certificates, whoever \
-                       issues them makes the Secrets";
+        let problem = "needs spec.tls.client.mode OperatorManaged; with other modes, create the \
+            Secrets with your own issuer";
         found.refuse("spec.clientSecrets", problem);
     }
     let mut taken = BTreeSet::from(OWN_SECRETS.map(|it| format!("{cluster}-{it}")));
@@ -53,7 +53,7 @@ pub(super) fn check_client_secrets(cluster: &str, spec: &KvClusterSpec, found: &
         for name in secret.secret_names() {
             if !taken.insert(name.clone()) {
                 let problem =
-                    format!("the operator writes a Secret `{name}` already; choose another name");
+                    format!("the operator already writes a Secret `{name}`; choose another name");
                 found.refuse(format!("spec.clientSecrets[{index}].name"), problem);
             }
         }
@@ -69,8 +69,8 @@ fn names<'a>(
     let mut names = BTreeSet::from([ROOT]);
     for (index, name) in all.enumerate().filter(|(_, name)| !names.insert(name)) {
         let problem = match name {
-            ROOT => "`root` is built in; leave it out".to_owned(),
-            _ => format!("`{name}` is there twice; keep one"),
+            ROOT => "`root` is built in; remove it".to_owned(),
+            _ => format!("`{name}` appears twice; keep one"),
         };
         found.refuse(format!("spec.auth.{list}[{index}].name"), problem);
     }

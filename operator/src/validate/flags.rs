@@ -1,7 +1,8 @@
-//! The settings of the members that a spec contains, judged by the program that will get them.
+//! Validates the members' settings with the code of the binary that will receive them.
 //!
-//! PURE. Assumes that the program judges settings as it will when it starts. Must not know: what a
-//! setting means, how it reaches a member.
+//! Pure. Assumes that the binary applies the same checks at startup.
+//!
+//! Must not know: what a setting means, how it reaches a member.
 
 use super::{Findings, SettingsCheck};
 use crate::crd::{CONFIG_WITH_FIELD, GIVEN_FLAGS, KvClusterSpec, RESERVED_CONFIG};
@@ -9,7 +10,7 @@ use crate::settings::{Settings, auto_compaction, quota};
 use std::collections::BTreeMap;
 
 /// What is said of a flag that the operator renders.
-const SET_BY_US: &str = "is set by the operator; leave it out";
+const SET_BY_US: &str = "is set by the operator; remove it";
 
 /// The variables of the pods: a member does not start with one that stands for a flag it is given,
 /// and what has a field of its own is pushed over any variable.
@@ -86,5 +87,5 @@ pub(super) fn not_in_config(key: &str) -> Option<String> {
     }
     let mut fields = CONFIG_WITH_FIELD.iter();
     let (_, field) = fields.find(|(with_field, _)| *with_field == name)?;
-    Some(format!("has a field of its own; use {field}"))
+    Some(format!("has a dedicated field; use {field}"))
 }

@@ -15,23 +15,24 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
 
 fn check_service(spec: &ServiceSpec, found: &mut Findings) {
     if spec.load_balancer_class.is_some() && spec.type_ != ServiceType::LoadBalancer {
-        let problem = "needs spec.service.type LoadBalancer; set that, or leave it out";
+        let problem = "needs spec.service.type LoadBalancer; set that type, or remove this field";
         found.refuse("spec.service.loadBalancerClass", problem);
     }
     let local = spec.external_traffic_policy == TrafficPolicy::Local;
     if local && spec.type_ == ServiceType::ClusterIP {
-        let problem = "Local needs spec.service.type NodePort or LoadBalancer; set that, or leave it \
-                       out";
+        let problem = "Local needs spec.service.type NodePort or LoadBalancer; set that type, or \
+            remove this field";
         found.refuse("spec.service.externalTrafficPolicy", problem);
     }
     if spec.node_port.is_some() && spec.type_ == ServiceType::ClusterIP {
-        let problem = "needs spec.service.type NodePort or LoadBalancer; set that, or leave it out";
+        let problem =
+            "needs spec.service.type NodePort or LoadBalancer; set that type, or remove this field";
         found.refuse("spec.service.nodePort", problem);
     }
     let path = "spec.service.loadBalancerSourceRanges";
     let ranges = &spec.load_balancer_source_ranges;
     if !ranges.is_empty() && spec.type_ != ServiceType::LoadBalancer {
-        let problem = "needs spec.service.type LoadBalancer; set that, or leave it out";
+        let problem = "needs spec.service.type LoadBalancer; set that type, or remove this field";
         found.refuse(path, problem);
     }
     for (index, range) in ranges.iter().enumerate().filter(|(_, it)| !is_cidr(it)) {

@@ -1,6 +1,6 @@
-//! What Kubernetes would refuse only when the pods are to begin.
+//! Catches errors that Kubernetes would otherwise report only when it creates the pods.
 //!
-//! Must not know: which rules the API server checks by itself.
+//! Must not know: which rules the API server also checks.
 
 use std::collections::BTreeSet;
 
@@ -68,12 +68,14 @@ pub(super) fn check_labels(spec: &KvClusterSpec, found: &mut Findings) {
             }
             let (prefix, name) = key.split_once('/').unwrap_or(("example.com", key));
             if name.is_empty() || !is_word(name) || !is_prefix(prefix) {
-                let problem =
-                    format!("`{key}` cannot be a name; after `example.com/` or alone, {WORD}");
+                let problem = format!(
+                    "`{key}` is not a valid key; after an optional prefix such as \
+                        `example.com/`, {WORD}"
+                );
                 found.refuse(path, problem);
             }
             if are_labels && !is_word(value) {
-                let problem = format!("`{value}` cannot be the value of a label; {WORD}");
+                let problem = format!("`{value}` is not a valid label value; {WORD}");
                 found.refuse(format!("{path}.{key}"), problem);
             }
         }
@@ -108,7 +110,8 @@ pub(super) fn check_resources(spec: &KvClusterSpec, found: &mut Findings) {
             found.refuse(
                 format!("spec.resources.requests.{name}"),
                 format!(
-                    "{} is more than the limit of {}; raise spec.resources.limits.{name}, or ask for less",
+                    "{} exceeds the limit of {}; raise spec.resources.limits.{name}, or lower \
+                     the request",
                     request.0, limit.0
                 ),
             );

@@ -28,7 +28,7 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
             TlsMode::CertManager => (CERT_MANAGER_LIFE_MS_MIN, "cert-manager needs at least 1h"),
             _ => (
                 CERTIFICATE_LIFE_MS_MIN,
-                "members need 10m to take a new one",
+                "members need 10m to load a new certificate",
             ),
         };
         if duration_ms(text).is_some_and(|ms| (1..least_ms).contains(&ms)) {
@@ -42,8 +42,8 @@ pub(super) fn check_certificates(resource: &KvCluster, record: &Record, found: &
     let wanted = spec.peer.mode != TlsMode::Disabled;
     let switched = seen.is_some_and(|seen| seen.peer.is_some() != wanted);
     if record.is_bootstrapped() && switched {
-        let problem = "cannot be switched on or off once the cluster exists; set it back, or make a \
-                       new cluster and copy the data";
+        let problem = "cannot be switched on or off once the cluster exists; set it back, or \
+            create a new cluster and copy the data";
         found.refuse("spec.tls.peer.mode", problem);
     }
     // While members are restarted one by one, clients of one kind would find only some of them.
@@ -90,18 +90,18 @@ pub(super) fn check_security(spec: &KvClusterSpec, found: &mut Findings) {
         let [has_issuer, has_secret, _] = has;
         match mode {
             TlsMode::Secret if !has_secret => {
-                found.refuse(path + ".secretName", "is needed with mode Secret");
+                found.refuse(path + ".secretName", "is required with mode Secret");
             }
             TlsMode::CertManager if !has_issuer => {
-                found.refuse(path + ".issuerRef", "is needed with mode CertManager");
+                found.refuse(path + ".issuerRef", "is required with mode CertManager");
             }
             TlsMode::Secret | TlsMode::CertManager => {}
             TlsMode::Disabled => found.warn(format!("{path}.mode: traffic is not encrypted")),
             // Whoever provides certificates must not be given others unasked.
             TlsMode::OperatorManaged => {
                 for (field, _) in TLS_REFERENCES.into_iter().zip(has).filter(|(_, has)| *has) {
-                    let problem = "has no effect with mode OperatorManaged; set mode to Secret or \
-                                   CertManager, or leave it out";
+                    let problem = "has no effect with mode OperatorManaged; set mode to Secret \
+                        or CertManager, or remove this field";
                     found.refuse(format!("{path}.{field}"), problem);
                 }
             }
@@ -130,7 +130,7 @@ pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
         if name.parse::<IpAddr>().is_err() && !host_name.as_ref().is_ok_and(|it| it.is_match(name))
         {
             let problem = format!(
-                "`{name}` is neither an IP address nor a lower-case DNS name; leave out the scheme \
+                "`{name}` is neither an IP address nor a lower-case DNS name; omit the scheme \
                  and the port"
             );
             found.refuse(format!("{path}[{index}]"), problem);

@@ -1,7 +1,9 @@
-//! Access to the API server: one client, a time limit on every call, errors in our words.
+//! The API server client, with a timeout on every request and errors converted to the operator's.
 //!
-//! A call is made once: what a retry inside the client would hide (a first attempt that was
-//! applied, H52) is for the next pass to find out. Must not know: what is read or written.
+//! Requests are never retried here. A retry could hide that the first attempt was applied (H52), so
+//! the next pass observes the outcome instead.
+//!
+//! Must not know: what is read or written.
 
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn connect() -> Result<Client, String> {
     let config = Config::infer()
         .await
-        .map_err(|error| format!("no access to a Kubernetes API server: {error}"))?;
+        .map_err(|error| format!("cannot access a Kubernetes API server: {error}"))?;
     client(config)
 }
 
@@ -28,7 +30,8 @@ pub async fn connect() -> Result<Client, String> {
 fn client(mut config: Config) -> Result<Client, String> {
     config.default_retry = false;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
-    Client::try_from(config).map_err(|error| format!("the client cannot be made: {error}"))
+    Client::try_from(config)
+        .map_err(|error| format!("cannot create the Kubernetes client: {error}"))
 }
 
 /// Makes one call, with its time limit. `doing` begins the message of an error.
@@ -39,7 +42,7 @@ pub(super) async fn call<T>(
     match io::within(CALL_TIMEOUT, call).await {
         Some(answer) => answer.map_err(|error| failed(doing, &error)),
         None => Err(Error::Unanswered(format!(
-            "{doing}: no answer within {CALL_TIMEOUT:?}"
+            "{doing}: no response within {CALL_TIMEOUT:?}"
         ))),
     }
 }

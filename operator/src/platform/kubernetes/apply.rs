@@ -1,8 +1,8 @@
-//! One step, one effect. Nothing is decided here.
+//! Applies one step as one effect, without making decisions.
 //!
-//! Every delete names a UID and every change a UID or a resourceVersion from this pass, so that an
-//! effect that comes late meets nothing but what it was meant for (H51). What is there already,
-//! or gone already, is success (H52).
+//! Every delete carries a UID, and every update a UID or resourceVersion from this pass, so a
+//! delayed request can affect only its intended object (H51). Creating an object that exists or
+//! deleting one that is missing counts as success (H52).
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
@@ -151,7 +151,7 @@ impl Kubernetes {
     fn members(&mut self) -> Result<&mut Members<PodAddresses>, Error> {
         self.members
             .as_mut()
-            .ok_or_else(|| Error::Refused("no member was asked yet".to_owned()))
+            .ok_or_else(|| Error::Refused("no member has been queried yet".to_owned()))
     }
 
     async fn stop(&self, live: &LiveObjects, slot: Slot, uid: &SlotUid) -> Result<(), Error> {
@@ -170,7 +170,7 @@ impl Kubernetes {
         let mut labels = json!(live.names.labels());
         labels[LABEL_ROLE] = json!(role.map(role_name));
         let change = json!({"metadata": {"uid": uid.0, "labels": labels}});
-        let doing = format!("pod {name} cannot be labelled");
+        let doing = format!("pod {name} cannot be labeled");
         merge(&self.pods(), &name, &change, &doing).await?;
         Ok(())
     }
@@ -181,15 +181,17 @@ impl Kubernetes {
             return self.patch_set(live).await;
         }
         let Some(wanted) = live.rendered.iter().find(|object| object.id == id) else {
-            return Err(Error::Conflict(format!("{id} is not rendered any more")));
+            return Err(Error::Conflict(format!(
+                "{id} is no longer required by the spec"
+            )));
         };
         let there = live.around.get(id);
         if let Some(there) = there
             && !is_ours(there, &live.names)
         {
             return Err(Error::Refused(format!(
-                "{id} exists and was not made for this cluster. Remove or rename it, or wait until \
-                 the cluster it belongs to is gone. Nothing was changed"
+                "{id} exists and does not belong to this cluster. Remove or rename it, or wait \
+                 until the cluster that owns it is deleted. Nothing was changed"
             )));
         }
         let api: Api<DynamicObject> =
@@ -237,7 +239,7 @@ impl Kubernetes {
     /// somebody else has put into it goes (H60).
     async fn patch_set(&mut self, live: &LiveObjects) -> Result<(), Error> {
         let (Some(wanted), Some((_, version))) = (&live.rendered_set, set_version(live)?) else {
-            return Err(Error::Conflict("there is no set to change".to_owned()));
+            return Err(Error::Conflict("the StatefulSet does not exist".to_owned()));
         };
         let set = live.set.known().cloned().flatten().unwrap_or_default();
         let mut annotations = set["metadata"]["annotations"].clone();
@@ -258,8 +260,9 @@ impl Kubernetes {
             {"op": "add", "path": "/spec/persistentVolumeClaimRetentionPolicy",
              "value": wanted.body["spec"]["persistentVolumeClaimRetentionPolicy"]},
         ]);
-        let operations = serde_json::from_value(operations)
-            .map_err(|error| Error::Refused(format!("the change of the set: {error}")))?;
+        let operations = serde_json::from_value(operations).map_err(|error| {
+            Error::Refused(format!("cannot build the StatefulSet patch: {error}"))
+        })?;
         let name = &live.names.cluster;
         let sets = self.sets();
         let (params, change) = (patch(), Patch::Json::<()>(operations));
@@ -278,7 +281,7 @@ impl Kubernetes {
         was: Option<u32>,
     ) -> Result<(), Error> {
         if count > SLOTS_MAX {
-            let text = format!("{count} slots are more than {SLOTS_MAX}");
+            let text = format!("{count} pods exceed the limit of {SLOTS_MAX}");
             return Err(Error::Refused(text));
         }
         let name = &live.names.cluster;
@@ -286,12 +289,14 @@ impl Kubernetes {
         match (was, set_version(live)?) {
             (None, None) => {
                 let Some(wanted) = live.rendered_set.clone() else {
-                    return Err(Error::Refused("the set cannot be rendered".to_owned()));
+                    return Err(Error::Refused(
+                        "the StatefulSet cannot be rendered".to_owned(),
+                    ));
                 };
                 let mut body = wanted.body;
                 body["spec"]["replicas"] = json!(count);
                 let set = serde_json::from_value(body)
-                    .map_err(|error| Error::Refused(format!("the set: {error}")))?;
+                    .map_err(|error| Error::Refused(format!("invalid StatefulSet: {error}")))?;
                 // Created and never applied: a set that somebody made meanwhile keeps its size.
                 let doing = format!("StatefulSet {name} cannot be created");
                 let params = post();
@@ -305,7 +310,7 @@ impl Kubernetes {
                     "metadata": {"uid": uid, "resourceVersion": version},
                     "spec": {"replicas": count},
                 });
-                let doing = format!("the size of StatefulSet {name} cannot be set");
+                let doing = format!("StatefulSet {name} cannot be scaled");
                 let written = merge(&sets, name, &change, &doing).await?;
                 // Only the size was changed: what was applied stands under the new version.
                 let now = written.metadata.resource_version.unwrap_or_default();
@@ -317,8 +322,12 @@ impl Kubernetes {
                 Ok(())
             }
             (was, there) => Err(Error::Conflict(format!(
-                "the set had {was:?} slots, and {} now",
-                if there.is_some() { "exists" } else { "is gone" }
+                "the StatefulSet had {was:?} replicas, but it {} now",
+                if there.is_some() {
+                    "exists"
+                } else {
+                    "is missing"
+                }
             ))),
         }
     }
@@ -339,7 +348,7 @@ impl Kubernetes {
     ) -> Result<(), Error> {
         let claim = claims::claim(&live.names, storage, stamp);
         let name = live.names.claim(stamp.slot);
-        let doing = format!("claim {name} cannot be created");
+        let doing = format!("PVC {name} cannot be created");
         let claims = self.claims();
         let Err(error) = call(&doing, async { Ok(claims.create(&post(), &claim).await) }).await?
         else {
@@ -356,7 +365,9 @@ impl Kubernetes {
         });
         match same {
             true => Ok(()),
-            false => Err(Error::Conflict(format!("another claim {name} is there"))),
+            false => Err(Error::Conflict(format!(
+                "a different PVC {name} already exists"
+            ))),
         }
     }
 
@@ -402,11 +413,11 @@ impl Kubernetes {
         let name = live.names.claim(slot);
         let seen = live.claims.get(&slot).map(|claim| &claim.metadata);
         let Some(seen) = seen.filter(|seen| seen.uid.as_ref() == Some(&uid.0)) else {
-            return Err(Error::Conflict(format!("claim {name} is another one")));
+            return Err(Error::Conflict(format!("PVC {name} has been replaced")));
         };
         change["metadata"]["uid"] = json!(uid.0);
         change["metadata"]["resourceVersion"] = json!(seen.resource_version);
-        let doing = format!("claim {name} cannot be changed");
+        let doing = format!("PVC {name} cannot be changed");
         merge(&self.claims(), &name, &change, &doing).await?;
         Ok(())
     }
@@ -415,7 +426,7 @@ impl Kubernetes {
 /// The live set's UID and version; `None` when there is no set.
 fn set_version(live: &LiveObjects) -> Result<Option<(String, String)>, Error> {
     let set = live.set.known();
-    let set = set.ok_or_else(|| Error::Conflict("the set was not read".to_owned()))?;
+    let set = set.ok_or_else(|| Error::Conflict("the StatefulSet could not be read".to_owned()))?;
     let text = |key: &str| {
         let value = set.as_ref()?["metadata"][key].as_str()?;
         Some(value.to_owned())

@@ -1,4 +1,4 @@
-//! The Secrets that `spec.auth` names are read, and a member compares.
+//! Reads the Secrets of `spec.auth`, and has a member compare them with its users and roles.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! Claims as volumes: how one is made with its stamp, and what a live one says.
+//! Builds stamped PVCs, and converts live PVCs into the planner's volumes. Pure.
 //!
-//! The stamp is in annotations, and a claim of ours is created with it in one request, before the
-//! set wants the slot. The StatefulSet controller may still be faster after a claim was lost: then
-//! there is a claim without a stamp, which is nobody's until the planner adopts it. Pure.
+//! The stamp is a set of annotations. The operator creates a PVC and its stamp in one request,
+//! before it scales up the StatefulSet. After a PVC is lost, the StatefulSet controller may
+//! recreate it first. That PVC has no stamp, and so no owner until the planner adopts it.
 
 use std::collections::BTreeMap;
 

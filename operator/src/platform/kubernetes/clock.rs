@@ -1,9 +1,11 @@
-//! The time a cluster is judged by, whatever the clock of the operator's node says.
+//! The API server's time, which the operator uses instead of its node's clock.
 //!
-//! Times in objects are the API server's, and deadlines in a status were written by whichever
-//! operator worked then, on whichever node. So operators go by the clock of the API server, which
-//! dates its answers. Since when a pod is ready is said by the clock of yet another node; that is
-//! counted from when it was first seen. Must not know: what waits for a time.
+//! Timestamps in objects come from the API server, and a deadline in a status may have been written
+//! by an operator on another node. Operators therefore follow the date in the API server's
+//! responses. A pod's ready time comes from yet another node's clock, so the operator counts from
+//! when it first saw the pod ready.
+//!
+//! Must not know: what the time is used for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,8 +45,8 @@ impl Clock {
         if (ahead - before).abs() >= WORTH_SAYING_MS {
             tracing::warn!(
                 seconds = ahead / 1_000,
-                "the clock of the API server is so far ahead of this node's (behind, if negative), and \
-                 is gone by; set the clocks of all nodes by NTP"
+                "clock skew between this node and the API server (positive if the API server is \
+                 ahead); using the API server's time. Synchronize node clocks with NTP"
             );
         }
     }

@@ -136,7 +136,7 @@ fn crashed(
         Some(message) => format!("exit code {}: {}", last.exit_code, last_log_line(message)),
         None => format!("exit code {}", last.exit_code),
     };
-    let trouble = format!("its process ended with {exit}");
+    let trouble = format!("its process exited with {exit}");
     let state = LifeState::CrashLooping {
         restarts,
         exit,
@@ -156,8 +156,8 @@ fn image(container: &ContainerStatus, text: Option<String>) -> String {
         false => format!(": {}", text.trim_end_matches('.')),
     };
     format!(
-        "its image {} cannot be fetched{why}. Correct spec.image or spec.version, or give the \
-         registry's credentials in spec.image.pullSecrets; the pod is then recreated.",
+        "its image {} cannot be pulled{why}. Correct spec.image or spec.version, or add the \
+         registry's credentials to spec.image.pullSecrets; the pod is then recreated.",
         container.image
     )
 }

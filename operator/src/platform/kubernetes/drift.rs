@@ -1,8 +1,8 @@
-//! Whether a live object is what we rendered. Pure.
+//! Detects whether a live object differs from the rendered one. Pure.
 //!
-//! What the API server adds (defaults, status, fields of others) is no difference; what somebody
-//! changed in a field of ours is one (H60). A digest in an annotation tells what a comparison of
-//! fields cannot: that we once rendered a field which we no longer do.
+//! Additions such as defaults, status and other controllers' fields are not drift. A change to a
+//! field that the operator sets is drift (H60). A digest in an annotation detects what comparing
+//! fields cannot: a field that the operator used to render and no longer does.
 
 use serde_json::Value;
 

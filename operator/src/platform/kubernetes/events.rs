@@ -1,8 +1,7 @@
-//! What is said about a cluster in events: pure, from the step that was taken and from what has
-//! changed in the conditions.
+//! Derives Kubernetes events from the applied step and from changes in the conditions. Pure.
 //!
-//! Reasons are a closed set (they are part of what users filter by). Text that changes all the time
-//! belongs into conditions: events of one reason are merged.
+//! Reasons are a closed set, because users filter by them. Frequently changing text belongs in
+//! conditions, because events with the same reason are merged.
 
 use crate::certificates::{self, Use};
 use crate::crd::{ConditionStatus, KvClusterStatus};
@@ -71,7 +70,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
         Step::WriteRecovery(recovery) => of_recovery(recovery),
         Step::ClearRecovery { .. } => Said::warning(
             "RecoveryCancelled",
-            "The recovery was called off; nothing was lost by it.",
+            "The recovery was canceled and caused no data loss.",
         ),
         Step::WriteIntent(intent) => of_intent(&intent.kind, before)?,
         Step::ClearIntent { outcome, .. } => of_end(*outcome, before)?,
@@ -80,7 +79,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             Said::normal("MemberAdded", note).about(*slot)
         }
         Step::Promote { member, .. } => {
-            let note = format!("Member {member} is a voter now.");
+            let note = format!("Member {member} was promoted to voter.");
             Said::normal("MemberPromoted", note).of(*member, before)
         }
         Step::MemberRemove { member, .. } => {
@@ -88,7 +87,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             Said::normal("MemberRemoved", note).of(*member, before)
         }
         Step::TransferLeader { from, to } => {
-            let note = format!("Leadership moves from member {from} to member {to}.");
+            let note = format!("Transferring leadership from member {from} to member {to}.");
             Said::normal("LeaderTransferred", note).of(*to, before)
         }
         Step::DeclareAuth { changes } => {
@@ -134,8 +133,8 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
         Latch::Identity { .. } | Latch::Adopting { .. } | Latch::Issued(_) => None,
         Latch::Done { cluster_uuid, .. } => {
             let (reason, note) = match &before.bootstrap {
-                Some(_) => ("Bootstrapped", "The cluster exists"),
-                None => ("Adopted", "The cluster was taken over with its data"),
+                Some(_) => ("Bootstrapped", "The cluster was created"),
+                None => ("Adopted", "The cluster was adopted with its data"),
             };
             let note = format!("{note}; its UUID is {cluster_uuid}.");
             Some(Said::normal(reason, note))
@@ -143,8 +142,8 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
         Latch::Recovered { epoch, .. } => {
             let recovery = before.recovery.as_ref()?;
             let note = format!(
-                "Epoch {epoch} has begun from member {}. Writes that were acknowledged after entry {} \
-                 of its log are lost.",
+                "Epoch {epoch} has started from member {}. Writes that were acknowledged after \
+                 entry {} of its log are lost.",
                 recovery.member, recovery.last_index
             );
             Some(Said::warning("QuorumRecovered", note))
@@ -154,8 +153,8 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
 
 fn of_recovery(recovery: &Recovery) -> Said {
     let note = format!(
-        "Epoch {} is to begin from member {} alone, whose log ends with entry {}. It is called off if \
-         the old quorum comes back first.",
+        "Recovering into epoch {} from member {} alone, whose log ends at entry {}. The recovery \
+         is canceled if the old quorum returns first.",
         recovery.new_epoch, recovery.member, recovery.last_index
     );
     Said::warning("RecoveryStarted", note).about(recovery.slot)
@@ -165,7 +164,7 @@ fn of_recovery(recovery: &Recovery) -> Said {
 fn of_intent(kind: &OperationKind, before: &KvClusterStatus) -> Option<Said> {
     match kind {
         OperationKind::Update(update) if before.operation.is_none() => {
-            let note = format!("All pods are restarted with revision {}.", update.revision);
+            let note = format!("Restarting all pods with revision {}.", update.revision);
             Some(Said::normal("UpdateStarted", note))
         }
         _ => None,
@@ -180,16 +179,16 @@ fn of_end(outcome: Outcome, before: &KvClusterStatus) -> Option<Said> {
             return Some(Said::normal("MemberReplaced", note).about(replace.newcomer.slot));
         }
         (OperationKind::Replace(_), Outcome::Aborted) => {
-            ("RepairCancelled", "The replacement was given up.")
+            ("RepairCancelled", "The replacement was aborted.")
         }
         (OperationKind::Update(_), Outcome::Done) => {
-            ("UpdateCompleted", "Every pod has the newest template.")
+            ("UpdateCompleted", "Every pod has the latest template.")
         }
         (OperationKind::ExpandVolumes(_), Outcome::Done) => {
             ("VolumeExpanded", "Every volume has its new size.")
         }
-        (OperationKind::Hibernate(_), Outcome::Done) => ("Woken", "The cluster serves again."),
-        (_, Outcome::Aborted) => ("OperationAborted", "The operation was given up."),
+        (OperationKind::Hibernate(_), Outcome::Done) => ("Woken", "The cluster is serving again."),
+        (_, Outcome::Aborted) => ("OperationAborted", "The operation was aborted."),
         (_, Outcome::Done) => return None,
     };
     Some(Said::normal(reason, note))
@@ -225,13 +224,12 @@ fn of_certificates(of: Use, step: &certificates::Step, before: &KvClusterStatus)
             let note = format!("A new {label} certificate was issued.");
             Some(Said::normal("CertificateRotated", note))
         }
-        certificates::Step::CreateNext => {
-            phase(format!("The {label} authority is being replaced."))
-        }
-        certificates::Step::Enter(next) => {
-            phase(format!("The {label} authority: phase {}.", next.label()))
-        }
-        certificates::Step::Finish => phase(format!("The {label} authority was replaced.")),
+        certificates::Step::CreateNext => phase(format!("The {label} CA is being rotated.")),
+        certificates::Step::Enter(next) => phase(format!(
+            "The {label} CA rotation entered phase {}.",
+            next.label()
+        )),
+        certificates::Step::Finish => phase(format!("The {label} CA was rotated.")),
         certificates::Step::CreateAuthority
         | certificates::Step::WriteBundle(_)
         | certificates::Step::Wait { .. }

@@ -1,7 +1,7 @@
-//! Pods as lives of slots: what a live pod says, in the planner's words. Pure.
+//! Converts live pods into the planner's view of them. Pure.
 //!
-//! The set starts pods again by itself, so that none of them is ever `Dead` here. Assumes pods and
-//! claims of the same pass.
+//! Kubernetes restarts pods automatically, so none is ever `Dead` here. Assumes that the pods and
+//! PVCs were read in the same pass.
 
 use std::net::SocketAddr;
 
@@ -150,9 +150,12 @@ fn unscheduled(pod: &Pod, claim: Option<&PersistentVolumeClaim>) -> (LifeState, 
             (Pending::VolumeUnbound, unbound(claim, &why))
         }
         Some(_) => {
-            let advice = "Free some room, add nodes, or ask for less in spec.resources and \
-                          spec.scheduling.";
-            let trouble = format!("no node takes it: {}. {advice}", why.trim_end_matches('.'));
+            let advice =
+                "Free up resources, add nodes, or relax spec.resources and spec.scheduling.";
+            let trouble = format!(
+                "it cannot be scheduled: {}. {advice}",
+                why.trim_end_matches('.')
+            );
             (Pending::Unschedulable, trouble)
         }
     };
@@ -191,8 +194,8 @@ fn unbound(claim: &PersistentVolumeClaim, why: &str) -> String {
         None => "without a StorageClass (is there a default one?)".to_owned(),
     };
     format!(
-        "its claim {name} {class} gets no volume: {}. `kubectl describe pvc {name}` says why; most \
-         often the class does not exist or has no room.",
+        "its PVC {name} {class} is not bound: {}. Run `kubectl describe pvc {name}` for the \
+         cause; usually the StorageClass does not exist or has no capacity.",
         why.trim_end_matches('.')
     )
 }
@@ -203,7 +206,7 @@ fn stuck(pod: &Pod, deleted: &Time, now: UnixMs) -> Option<String> {
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     late.then(|| {
         format!(
-            "it should have ended by now. If node {} is gone for good, delete its Node or taint \
+            "it is stuck terminating. If node {} is permanently down, delete its Node or taint \
              it node.kubernetes.io/out-of-service.",
             host.unwrap_or_default()
         )
@@ -293,7 +296,7 @@ mod tests {
         let seen = of(&unscheduled);
         assert_eq!(seen.state, LifeState::Pending(Pending::Unschedulable));
         let trouble = seen.trouble.unwrap();
-        assert!(trouble.starts_with("no node takes it: 0/1 nodes are available. Free"));
+        assert!(trouble.starts_with("it cannot be scheduled: 0/1 nodes are available. Free"));
         assert_eq!(seen.volume, None);
         let without = view(&pod(&unscheduled), None, None, NOW);
         assert_eq!(without.state, LifeState::Pending(Pending::VolumeMissing));
@@ -302,7 +305,7 @@ mod tests {
         assert_eq!(image.state, LifeState::Pending(Pending::Image));
         let trouble = image.trouble.unwrap();
         assert!(
-            trouble.starts_with("its image i cannot be fetched: why. Correct"),
+            trouble.starts_with("its image i cannot be pulled: why. Correct"),
             "{trouble}"
         );
         let creating = of(&container(&waiting("ContainerCreating"), 0, &json!({})));
@@ -354,7 +357,7 @@ mod tests {
         assert!(
             seen(&pending, about)
                 .1
-                .contains("data-orders-1 of StorageClass fast gets no")
+                .contains("data-orders-1 of StorageClass fast is not bound")
         );
         let unschedulable = LifeState::Pending(Pending::Unschedulable);
         assert_eq!(

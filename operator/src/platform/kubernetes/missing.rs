@@ -1,8 +1,10 @@
-//! Why a pod that the set is to have is not there: only its controller knows, and says so in
-//! events.
+//! Explains a missing pod from the events of the StatefulSet controller, the only source of the
+//! cause.
 //!
-//! A quota or a policy may forbid pods. Must not know: what follows from it; nothing is decided by
-//! events.
+//! For example, a quota or an admission policy may forbid the pod. Events are used only for
+//! messages, and never for decisions.
+//!
+//! Must not know: what follows from the cause.
 
 use k8s_openapi::api::core::v1::Event;
 use kube::Api;
@@ -38,7 +40,7 @@ impl Kubernetes {
             return None;
         }
         let remedy = match why.contains("exceeded quota") {
-            true => "Raise that quota, or ask for less in spec.resources. ",
+            true => "Raise that quota, or lower spec.resources. ",
             false => "",
         };
         (reason == "FailedCreate").then(|| {

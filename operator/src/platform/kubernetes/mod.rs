@@ -1,20 +1,21 @@
-//! The Kubernetes platform: a cluster as one StatefulSet and the objects around it.
+//! The Kubernetes platform, which runs a cluster as one StatefulSet with supporting objects.
 //!
-//! | the planner's word | here |
+//! | Planner term | On Kubernetes |
 //! |---|---|
 //! | object | the `KvCluster`, read live at the start of every pass |
 //! | slot | pod `<name>-<slot>` of the StatefulSet `<name>`, `lives.rs` |
-//! | volume | claim `data-<name>-<slot>` with a stamp in its annotations, `claims.rs`, `volumes.rs` |
+//! | volume | PVC `data-<name>-<slot>` with a stamp in its annotations, `claims.rs`, `volumes.rs` |
 //! | intent, latches, status | the status of the `KvCluster`, compare-and-set, `record.rs` |
-//! | objects around it | `objects/`, one file per kind, compared by `drift.rs` |
+//! | supporting objects | `objects/`, one file per kind, compared by `drift.rs` |
 //! | certificates | Secrets, `tls/` |
-//! | the time | that of the API server, `clock.rs` |
+//! | time | the API server's clock, `clock.rs` |
 //! | member calls | the admin service on the pod's address, `platform/members.rs` |
 //!
-//! `platform.rs` holds them together: `observe.rs` reads, `apply.rs` makes one effect of one step.
-//! Stores and watches only wake us; every decision rests on live reads (H49, H50), every delete
-//! names a UID and every update a resourceVersion. Must not know: the planner's rules, the
-//! queue, leader election.
+//! `platform.rs` combines these parts, `observe.rs` reads, and `apply.rs` applies one step. Caches
+//! and watches only trigger passes. Every decision is based on live reads (H49, H50), every delete
+//! carries a UID, and every update carries a resourceVersion.
+//!
+//! Must not know: the planner's rules, the queue, leader election.
 
 mod access;
 mod apply;
@@ -61,7 +62,7 @@ pub enum Error {
     #[error("{0}")]
     Unanswered(String),
     /// The operator lacks a right.
-    #[error("{0}. Give the operator's role the rights of the chart")]
+    #[error("{0}. Grant the operator the RBAC permissions that the chart defines")]
     Forbidden(String),
     /// The object cannot be read as a `KvCluster`, or its records cannot be understood.
     #[error("{0}")]

@@ -1,7 +1,7 @@
-//! The live reads of a pass, and what they say in the planner's words.
+//! Performs the live reads of a pass and converts the results for the planner.
 //!
-//! Nothing comes from a store (H50), and a read that fails is `Unknown` with its reason, never an
-//! absence (H8). Reads that do not depend on each other are made at the same time.
+//! Nothing is read from a cache (H50). A failed read is `Unknown` with a reason, and never counts
+//! as a missing object (H8). Independent reads run concurrently.
 
 use std::collections::BTreeMap;
 
@@ -155,7 +155,7 @@ impl Kubernetes {
         match serde_json::to_value(&live) {
             Ok(live) if is_ours(&live, names) => Seen::Known(Some(live)),
             Ok(_) => Seen::Unknown(format!(
-                "StatefulSet {} exists and was not made for this cluster",
+                "StatefulSet {} exists and does not belong to this cluster",
                 names.cluster
             )),
             Err(error) => Seen::Unknown(error.to_string()),
@@ -266,7 +266,7 @@ impl Kubernetes {
                     ..answer.node
                 }),
                 Seen::Known(answer) => Seen::Unknown(format!(
-                    "its address is answered by a node called {}",
+                    "a different node, {}, responds at its address",
                     answer.name
                 )),
                 Seen::Unknown(why) => Seen::Unknown(why),
@@ -290,7 +290,7 @@ impl Kubernetes {
             Err(why) => return Seen::Unknown(why.to_owned()),
         };
         let Some(members) = &mut self.members else {
-            return Seen::Unknown("no member runs that could be asked".to_owned());
+            return Seen::Unknown("no member is running".to_owned());
         };
         let seen = members.membership(&asked).await;
         if let Some(view) = seen.known() {

@@ -1,7 +1,8 @@
-//! One cluster on Kubernetes: [`Platform`] held together.
+//! The [`Platform`] implementation for one cluster on Kubernetes.
 //!
-//! Lives as long as the cluster is looked after by this process; what it remembers between passes
-//! (connections, what was last applied, who led) saves work and decides nothing.
+//! It exists for as long as this process manages the cluster. The state that it keeps between
+//! passes (connections, the last applied objects, the last leader) saves work and affects no
+//! decision.
 
 use std::collections::BTreeMap;
 

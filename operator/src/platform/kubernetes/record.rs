@@ -1,7 +1,9 @@
-//! Records, status and finalizer: everything we write to the cluster's own object.
+//! Writes the records, status and finalizer of the KvCluster.
 //!
-//! Every write carries the resourceVersion of what this pass saw, so that a decision on an older
-//! object is refused by the API server (409) and planned again. Must not know: what a record says.
+//! Every write carries the resourceVersion that this pass read. The API server therefore rejects a
+//! decision based on an older object (409), and the next pass plans again.
+//!
+//! Must not know: what a record means.
 
 use kube::Api;
 use kube::api::Patch;
@@ -41,8 +43,12 @@ impl Kubernetes {
         step: &Step,
     ) -> Result<(), Error> {
         let record = step.recorded(&observation.observed.record);
-        let record = record
-            .ok_or_else(|| Error::Refused(format!("{} writes nothing on record", step.name())))?;
+        let record = record.ok_or_else(|| {
+            Error::Refused(format!(
+                "step {} does not write to the KvCluster",
+                step.name()
+            ))
+        })?;
         let cluster = &mut observation.cluster;
         let mut status = cluster.status.clone().unwrap_or_default();
         status.set_record(&record);
@@ -120,7 +126,7 @@ impl Kubernetes {
             "resourceVersion": cluster.metadata.resource_version,
             "annotations": {annotation: null},
         }});
-        let doing = format!("annotation {annotation} cannot be taken off");
+        let doing = format!("annotation {annotation} cannot be removed");
         let written = merge(&self.objects(), &self.name, &patch, &doing).await?;
         take_over(cluster, written);
         Ok(())

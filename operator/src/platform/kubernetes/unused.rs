@@ -1,8 +1,10 @@
-//! Finds objects that are no longer used, so that they are deleted: ConfigMaps of earlier revisions,
-//! and cert-manager Certificates after a change of the TLS mode.
+//! Finds unused objects to delete: ConfigMaps of earlier revisions, and cert-manager Certificates
+//! after a change of the TLS mode.
 //!
-//! Assumes that pods and set were read in this pass. What cannot be read keeps everything: a map
-//! too many is harmless, one too few keeps a pod from starting. Must not know: what settings mean.
+//! Assumes that the pods and the StatefulSet were read in this pass. If a read fails, everything is
+//! kept. An extra ConfigMap is harmless, but a missing one prevents a pod from starting.
+//!
+//! Must not know: what settings mean.
 
 use std::collections::BTreeMap;
 

@@ -61,16 +61,16 @@ impl Kubernetes {
             .as_ref()
             .and_then(|spec| spec.storage_class_name.as_ref());
         let Some(class) = class.filter(|class| !class.is_empty()) else {
-            return Growth::Refused("it has no storage class".to_owned());
+            return Growth::Refused("it has no StorageClass".to_owned());
         };
         let classes: Api<StorageClass> = Api::all(self.client.clone());
-        let doing = format!("storage class {class} cannot be read");
+        let doing = format!("StorageClass {class} cannot be read");
         match call(&doing, classes.get_opt(class)).await {
             Ok(Some(found)) if found.allow_volume_expansion == Some(true) => Growth::Possible,
-            Ok(Some(_)) => {
-                Growth::Refused(format!("storage class {class} has no allowVolumeExpansion"))
-            }
-            Ok(None) => Growth::Refused(format!("storage class {class} does not exist")),
+            Ok(Some(_)) => Growth::Refused(format!(
+                "StorageClass {class} does not set allowVolumeExpansion"
+            )),
+            Ok(None) => Growth::Refused(format!("StorageClass {class} does not exist")),
             Err(error) => Growth::Unknown(error.to_string()),
         }
     }

@@ -1,10 +1,10 @@
-//! One cluster on this machine: its directory, its manifest, and the processes of its set.
+//! One local cluster: its directory, its manifest and its member processes.
 //!
-//! Before every pass, `keep` does what a kubelet and a set controller do elsewhere: it notices
-//! ends, kills what does not stop, removes volumes whose deletion was asked for, writes the
-//! settings that members take while they run, and starts slots of the set in which nothing was
-//! started yet. Everything else happens only as a step (`platform.rs`). Calls to the disk block:
-//! the files are small, and nothing else waits in this process.
+//! Before every pass, `keep` does the work of the kubelet and the StatefulSet controller. It
+//! detects exits, kills processes that do not stop, removes volumes that are marked for deletion,
+//! writes the reloadable settings, and starts slots that have not run yet. Everything else is a
+//! step (`platform.rs`). Disk I/O blocks, because the files are small and the process has no other
+//! work.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -127,8 +127,9 @@ impl Local {
             && name_of(cluster) != local.state.name
         {
             return Err(Error::Foreign(format!(
-                "data directory {} belongs to cluster {:?}, and the manifest describes {:?}.\n\
-                 Give this cluster a directory of its own with --data-dir. Nothing was changed.",
+                "data directory {} belongs to cluster {:?}, but the manifest describes \
+                 {:?}.\nChoose a separate directory for this cluster with --data-dir. Nothing \
+                 was changed.",
                 local.dir.display(),
                 local.state.name,
                 name_of(cluster)
@@ -217,7 +218,7 @@ impl Local {
     pub(super) fn keeper(&mut self, slot: Slot) -> Result<&mut Keeper, Error> {
         self.keepers.get_mut(&slot).ok_or_else(|| {
             Error::Refused(format!(
-                "slot {slot} is beyond the {SLOTS_MAX} slots of this platform"
+                "ordinal {slot} exceeds the limit of {SLOTS_MAX} local members"
             ))
         })
     }
@@ -273,8 +274,8 @@ impl Local {
         let shown = self.manifest.path().display();
         if name_of(&cluster) != self.state.name {
             return Err(format!(
-                "{shown}: metadata.name: the running cluster is {:?} and its name cannot become \
-                 {:?}. Take the name back, or start the other cluster on its own.",
+                "{shown}: metadata.name: the running cluster {:?} cannot be renamed to {:?}. \
+                 Restore the name, or start the other cluster separately.",
                 self.state.name,
                 name_of(&cluster)
             ));
@@ -287,8 +288,8 @@ impl Local {
         let (size, before) = (&cluster.spec.storage.size, &self.cluster.spec.storage.size);
         if quantity::bytes(size) < quantity::bytes(before) {
             return Err(format!(
-                "{shown}: spec.storage.size: volumes cannot shrink from {before} to {size}. Take \
-                 {before} back; to use less, set spec.quotaBackendBytes."
+                "{shown}: spec.storage.size: volumes cannot shrink from {before} to {size}. Set \
+                 it back to {before}; to use less space, set spec.quotaBackendBytes."
             ));
         }
         Ok(cluster)
@@ -329,7 +330,7 @@ impl Local {
         let volume = Volume::of(&self.slot_dir(slot));
         let Some(view) = volume.view()? else {
             return Err(Error::Conflict(format!(
-                "slot {slot} has no volume to start on"
+                "ordinal {slot} has no volume to start on"
             )));
         };
         let epoch = self.epoch_due();
@@ -415,16 +416,17 @@ fn begin(
 fn ports(state: &State, wanted: Option<u16>, dir: &Path) -> Result<Ports, Error> {
     if let Some(wanted) = wanted.filter(|wanted| *wanted != state.base_port) {
         return Err(Error::Foreign(format!(
-            "data directory {} was made with --base-port {}, and the members know each other by \
-             their ports, so that --base-port {wanted} cannot be used.\nLeave --base-port out, or \
-             choose another directory with --data-dir. Nothing was changed.",
+            "data directory {} was created with --base-port {}. Members address each other by \
+             port, so --base-port {wanted} cannot be used.\nOmit --base-port, or choose another \
+             directory with --data-dir. Nothing was changed.",
             dir.display(),
             state.base_port
         )));
     }
     Ports::from_base(state.base_port).ok_or_else(|| {
         Error::Refused(format!(
-            "--base-port {} leaves no room for {SLOTS_MAX} slots of 10 ports; use one from 1 to {}",
+            "--base-port {} is out of range for {SLOTS_MAX} members with 10 ports each; use a \
+             port from 1 to {}",
             state.base_port,
             u32::from(u16::MAX) - 10 * SLOTS_MAX
         ))

@@ -1,7 +1,8 @@
-//! Small files that must be either old or new after a crash, never in between.
+//! Atomic file replacement: after a crash, a file has either its old or its new content.
 //!
-//! Assumes a file system on which renaming within a directory is atomic. Must not know: what the
-//! files mean.
+//! Assumes that a rename within a directory is atomic.
+//!
+//! Must not know: what the files mean.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -1,8 +1,10 @@
-//! What runs in a slot: one child process at a time, known by a file that outlives the operator.
+//! The child process of a slot, tracked in a file that outlives the operator.
 //!
-//! The operator may be killed at any moment; its children run on and the next operator takes them
-//! over, by `life.json` or, when it was killed before it could write that, by their command line.
-//! Assumes that only one operator works on the directory (`lock`). Must not know: members, plans.
+//! If the operator is killed, its children keep running and the next operator adopts them. It finds
+//! them through `life.json`, or by their command line if that file was not written yet. Assumes
+//! that only one operator uses the directory (`lock`).
+//!
+//! Must not know: members, plans.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -150,7 +152,7 @@ impl Keeper {
     pub fn start(&mut self, program: &Program, now: UnixMs) -> Result<(), Error> {
         assert!(
             !self.life.as_ref().is_some_and(Life::runs),
-            "a process runs in the slot already"
+            "a process is already running for this ordinal"
         );
         let failures = self.life.as_ref().and_then(|life| life.ended.as_ref());
         let failures_before = failures.map_or(0, |end| end.failures);
@@ -161,7 +163,7 @@ impl Keeper {
                 let _ = child.kill();
                 let _ = child.wait();
             })
-            .map_err(|error| Error::io("cannot look at", &program.executable, error))?;
+            .map_err(|error| Error::io("cannot inspect", &program.executable, error))?;
         let told = (program.volume.clone(), program.epoch);
         self.note(Life {
             revision: program.revision.clone(),
@@ -242,7 +244,7 @@ impl Keeper {
             .is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX)
         {
             std::fs::rename(&path, path.with_extension("old"))
-                .map_err(|error| Error::io("cannot put aside", &path, error))?;
+                .map_err(|error| Error::io("cannot rotate", &path, error))?;
         }
         let open = || OpenOptions::new().create(true).append(true).open(&path);
         let log = open().map_err(|error| Error::io("cannot open", &path, error))?;
@@ -277,7 +279,7 @@ impl Keeper {
         };
         let mut exit = match status {
             Some(status) => exit_text(status),
-            None => "it ended while nobody watched".to_owned(),
+            None => "an unknown status (the operator did not observe the exit)".to_owned(),
         };
         let failed = !asked && !status.is_some_and(|status| status.success());
         if failed && let Some(line) = last_line(&self.log_path()) {
@@ -297,7 +299,7 @@ impl Keeper {
     /// its data directory too, so a full disk keeps nobody from starting or stopping it.
     fn note(&mut self, life: Life) {
         if let Err(error) = files::write_json(&self.record_path(), &life) {
-            tracing::warn!(%error, "the life of a member could not be written down");
+            tracing::warn!(%error, "cannot save the state of a member's process");
         }
         self.life = Some(life);
     }
@@ -494,7 +496,7 @@ mod tests {
         assert!(second.watch(NOW).unwrap());
         let death = second.life().unwrap().death().unwrap();
         assert!(
-            death.exit.starts_with("it ended while nobody watched"),
+            death.exit.starts_with("an unknown status"),
             "{}",
             death.exit
         );

@@ -1,7 +1,8 @@
-//! The manifest file: what the user wants, read again whenever its content changes.
+//! Reads the manifest file, and reloads it whenever its content changes.
 //!
-//! A manifest that cannot be used never takes effect: the last good one stays in force and the
-//! reason is shown. Must not know: the cluster, where the last good one is kept.
+//! An invalid manifest never takes effect. The last valid one stays active, and the error is shown.
+//!
+//! Must not know: the cluster, where the last valid manifest is stored.
 
 use std::fs;
 use std::io;

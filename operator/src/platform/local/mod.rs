@@ -1,6 +1,6 @@
-//! The local platform: a cluster as child processes of one operator on one machine.
+//! The local platform, which runs a cluster as child processes of the operator.
 //!
-//! | the planner's word | here |
+//! | Planner term | Locally |
 //! |---|---|
 //! | slot | a child process, `life.rs`; its ports are base + 10 per slot, `ports.rs` |
 //! | volume | a directory with a stamp, `volume.rs` |
@@ -8,18 +8,19 @@
 //! | object | the manifest file, watched by its content, `manifest.rs` |
 //! | member calls | the admin service on loopback, `platform/members.rs` |
 //!
-//! `cluster.rs` holds them together, `platform.rs` makes reads and single effects of them, `run.rs`
-//! is the loop around the passes. Children run on when the operator is killed, and the next one
-//! takes them over; asked to stop, it stops them in order. Assumes Linux (`/proc`). Must not know:
-//! the planner's rules, the terminal.
+//! `cluster.rs` combines these parts, `platform.rs` observes them and applies steps, and `run.rs`
+//! is the reconcile loop. If the operator is killed, its children keep running and the next
+//! operator adopts them. On a graceful shutdown, it stops them in order. Assumes Linux (`/proc`).
 //!
 //! ```text
-//! DIR/lock                held by the running operator; its PID is in it
-//! DIR/state.json          manifest, set, status
-//! DIR/slot-N/life.json    the process and how it fares
-//! DIR/slot-N/log          what the process says
-//! DIR/slot-N/volume/      stamp.json and data/, the node's own directory
+//! DIR/lock                held by the running operator; contains its PID
+//! DIR/state.json          manifest, process count, status
+//! DIR/slot-N/life.json    the process and its state
+//! DIR/slot-N/log          the output of the process
+//! DIR/slot-N/volume/      stamp.json and data/, the node's data directory
 //! ```
+//!
+//! Must not know: the planner's rules, the terminal.
 
 mod built_in;
 mod cluster;
@@ -64,9 +65,9 @@ pub enum Error {
     Foreign(String),
     /// A file of ours is not as it was written.
     #[error(
-        "{} is damaged: {why}.\nNothing was changed, and members that run go on. Restore the file. To \
-         begin with an empty cluster instead, stop the members and choose another directory with \
-         --data-dir.",
+        "{} is damaged: {why}.\nNothing was changed, and running members keep running. Restore \
+         the file. To start an empty cluster instead, stop the members and choose another \
+         directory with --data-dir.",
         path.display()
     )]
     Damaged {

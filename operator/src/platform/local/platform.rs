@@ -1,8 +1,10 @@
-//! Observation and effects on this machine: [`Platform`] for child processes.
+//! The [`Platform`] implementation for child processes.
 //!
-//! `observe` reads and `apply` does exactly one thing; neither decides. What follows from the size
-//! of the set is done before each pass (`Local::keep`). Must not know: what a step is good for, how
-//! a process is kept (`life.rs`) or a member asked (`platform/members.rs`).
+//! `observe` reads and `apply` performs exactly one step. Neither makes decisions. `Local::keep`
+//! starts and stops processes to match the slot count before each pass.
+//!
+//! Must not know: the purpose of a step, how a process is managed (`life.rs`), or how a member is
+//! called (`platform/members.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -116,7 +118,7 @@ impl Local {
                     })
                 }
                 Seen::Known(Answer { pid, .. }) => Seen::Unknown(format!(
-                    "port {} is answered by process {pid}, which does not belong to this cluster",
+                    "port {} is in use by process {pid}, which does not belong to this cluster",
                     self.ports.admin(slot).port()
                 )),
                 Seen::Unknown(why) => Seen::Unknown(why),
@@ -165,8 +167,12 @@ impl Local {
     fn record(&mut self, step: &Step) -> Result<(), Error> {
         let mut status = self.state.status.clone();
         let record = step.recorded(&status.record());
-        let record = record
-            .ok_or_else(|| Error::Refused(format!("{} writes nothing on record", step.name())))?;
+        let record = record.ok_or_else(|| {
+            Error::Refused(format!(
+                "step {} does not write to the state file",
+                step.name()
+            ))
+        })?;
         status.set_record(&record);
         self.save(State {
             status,
@@ -180,13 +186,13 @@ impl Local {
         }
         if self.state.slots != was {
             return Err(Error::Conflict(format!(
-                "the set has {:?} slots and not {was:?} any more",
+                "the process count is now {:?} instead of {was:?}",
                 self.state.slots
             )));
         }
         if count > SLOTS_MAX {
             return Err(Error::Refused(format!(
-                "{count} slots are more than {SLOTS_MAX}"
+                "{count} members exceed the limit of {SLOTS_MAX}"
             )));
         }
         self.save(State {
@@ -229,8 +235,12 @@ impl Platform for Local {
             Some(spec) => {
                 let secrets = manifest::secrets(&self.state.manifest, &cluster);
                 let declaration = secrets.and_then(|secrets| declaration(spec, &secrets));
-                let declaration = declaration
-                    .map_err(|why| format!("{why} Here Secrets are documents of the manifest."));
+                let declaration = declaration.map_err(|why| {
+                    format!(
+                        "{why} For a local cluster, add the Secret to the \
+                        manifest as another YAML document."
+                    )
+                });
                 self.admin.compare_auth(&membership, declaration).await
             }
             None => AuthView::Undeclared,
@@ -314,7 +324,7 @@ impl Platform for Local {
             Step::ReleaseVolume { slot, uid } => Volume::of(&self.slot_dir(*slot)).release(uid),
             // Directories have no size and processes no set that could be recreated.
             Step::ResizeVolume { .. } | Step::OrphanSlots => Err(Error::Refused(format!(
-                "{} has no meaning here",
+                "step {} does not apply to a local cluster",
                 step.name()
             ))),
             Step::SetSlots { count, was } => self.set_slots(*count, *was),

@@ -1,6 +1,6 @@
-//! Which addresses a slot has: base + 10 per slot, then client, peer, admin.
+//! The ports of a slot: client, peer and admin, starting at the base port plus 10 per slot.
 //!
-//! Must not know: what listens there.
+//! Must not know: what listens on them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,7 +1,8 @@
-//! Processes by what they are, not only by their number: a PID is used again after its process
-//! ends.
+//! Identifies processes by more than their PID, because PIDs are reused.
 //!
-//! Assumes Linux's `/proc`. Must not know: slots, members, what the processes do.
+//! Assumes Linux's `/proc`.
+//!
+//! Must not know: slots, members, what the processes do.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -38,8 +39,9 @@ impl Process {
     pub fn of_child(child: &Child) -> io::Result<Process> {
         let pid = child.id();
         let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (start_ticks, _) = start_and_end(&stat)
-            .ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat is not as expected")))?;
+        let (start_ticks, _) = start_and_end(&stat).ok_or_else(|| {
+            io::Error::other(format!("/proc/{pid}/stat has an unexpected format"))
+        })?;
         Ok(Process {
             pid,
             start_ticks,

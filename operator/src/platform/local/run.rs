@@ -1,4 +1,4 @@
-//! The loop around the passes: how often, until when, and what a watcher is told.
+//! The local reconcile loop: its interval, its shutdown and its progress reports.
 //!
 //! Must not know: the planner's rules, the terminal.
 
@@ -132,7 +132,7 @@ async fn passes(local: &mut Local, until: Until, report: &mut impl Report) -> En
                 };
                 (pause, progress.error.unwrap_or(progress.doing))
             }
-            Ok(None) => (IDLE, "the cluster's object is gone".to_owned()),
+            Ok(None) => (IDLE, "the KvCluster no longer exists".to_owned()),
             Err(error) => {
                 report.trouble(&error.to_string());
                 (FAILED, error.to_string())

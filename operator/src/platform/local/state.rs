@@ -1,8 +1,10 @@
-//! What the platform remembers about a cluster: the file `state.json` next to the members' data.
+//! The persistent state of a local cluster, in `state.json` next to the members' data.
 //!
-//! It is to this platform what the object in the API server is to the other: the last good
-//! manifest, the size of the set, and the status with the operator's records. Every write is atomic
-//! and durable before the effect it announces. Must not know: what the records mean.
+//! This file is the local equivalent of the object in the API server. It holds the last valid
+//! manifest, the slot count, and the status with the operator's records. Every write is atomic, and
+//! is durable before the effect that it announces.
+//!
+//! Must not know: what the records mean.
 
 use std::path::{Path, PathBuf};
 
@@ -54,7 +56,8 @@ impl StateFile {
             Some(state) if state.format != FORMAT => Err(Error::Damaged {
                 path: self.path.clone(),
                 why: format!(
-                    "it has form {} and this version knows form {FORMAT}; use the version that wrote it",
+                    "it has format {}, but this version supports format {FORMAT}; use the \
+                     version that wrote it",
                     state.format
                 ),
             }),

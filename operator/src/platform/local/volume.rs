@@ -1,7 +1,9 @@
-//! A slot's volume: a directory with a stamp that says whose it is.
+//! The volume of a slot: a directory with a stamp that identifies its owner.
 //!
-//! `slot-N/volume/` holds `stamp.json` and `data/`, the node's own directory. It comes into being
-//! under its name by one rename, stamp included, and goes the same way. Must not know: processes.
+//! `slot-N/volume/` holds `stamp.json` and `data/`, the node's data directory. A single rename
+//! creates the volume together with its stamp, and another removes it.
+//!
+//! Must not know: processes.
 
 use std::fs;
 use std::io;
@@ -80,7 +82,7 @@ impl Volume {
                 return Ok(());
             }
             return Err(Error::Conflict(format!(
-                "slot {} holds another volume, {}",
+                "ordinal {} has a different volume, {}",
                 stamp.slot, view.uid
             )));
         }
@@ -114,7 +116,7 @@ impl Volume {
                 files::remove(&self.released_path())
             }
             _ => Err(Error::Conflict(format!(
-                "volume {wanted} is not in slot {}",
+                "volume {wanted} does not belong to ordinal {}",
                 stamp.slot
             ))),
         }

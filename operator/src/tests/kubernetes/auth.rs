@@ -1,4 +1,5 @@
-//! `spec.auth`: members are told what it declares, with the passwords of its Secrets.
+//! Checks that members receive the users and roles of `spec.auth`, with the passwords of its
+//! Secrets.
 
 use k8s_openapi::ByteString;
 use quorate_api::admin::v1 as pb;

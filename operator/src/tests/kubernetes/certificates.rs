@@ -1,8 +1,7 @@
-//! Certificates on Kubernetes: given before the first pod, changed under way, confirmed by every
-//! member, with faults at every write.
+//! Tests of certificates on Kubernetes, with faults at every write. They must exist before the
+//! first pod, rotate while the cluster runs, and be confirmed by every member.
 //!
-//! Nodes of this world speak TLS with the files they have, and panic where one would refuse
-//! another.
+//! The model nodes use TLS with their mounted files, and panic if one would reject another.
 
 use std::collections::BTreeMap;
 
@@ -171,7 +170,7 @@ async fn client_secrets_follow_the_credentials_and_go_with_their_entry() {
     let clash = json!([{"name": "orders-peer-ca", "format": "Kamaji"}]);
     edit(&around, &json!({"spec": {"clientSecrets": clash}}));
     operator.pass().await;
-    assert!(message(&around, "Ready").contains("`orders-peer-ca` already"));
+    assert!(message(&around, "Ready").contains("writes a Secret `orders-peer-ca`"));
 
     edit(&around, &json!({"spec": {"clientSecrets": []}}));
     Operator::new(&around).converged().await;
@@ -247,7 +246,7 @@ async fn mistyped_rotation_request_is_reported_in_the_conditions() {
     assert_eq!(ready(&around), yes("Ready"));
     let message = message(&around, "TLSReady");
     assert!(
-        message.contains("`leaves` is ignored; write leaf,token=<any>"),
+        message.contains("`leaves` is ignored; use leaf,token=<any>"),
         "{message}"
     );
     assert_eq!(leaf(&around, "orders-peer-tls"), before);
@@ -541,7 +540,7 @@ async fn lost_client_authority_is_reported_for_as_long_as_applications_may_need(
     assert_eq!(ready(&around), yes("AuthorityReplaced"));
     let said = message(&around, "TLSReady");
     assert!(
-        said.contains("those of Secret orders-client-credentials"),
+        said.contains("certificates in Secret orders-client-credentials"),
         "{said}"
     );
     // A day later.
@@ -666,7 +665,7 @@ async fn members_take_the_certificates_of_another_authority_once_all_trust_both(
     assert_eq!(sources(&around), ["old"; 4]);
     assert_eq!(ready(&around), yes("WaitingForMember"));
     let said = message(&around, "TLSReady");
-    assert!(said.contains("orders-1 has not yet"), "{said}");
+    assert!(said.contains("orders-1 has not loaded it"), "{said}");
     around.group().stale.clear();
     operator.converged().await;
     assert_eq!(sources(&around), ["new"; 4]);

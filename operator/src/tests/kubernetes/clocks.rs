@@ -1,5 +1,5 @@
-//! Clocks that differ: the operator's from the API server's, a node's from everybody's. What waits
-//! for a time waits as long as it was asked to.
+//! Tests of clock skew between the operator, the API server and the nodes. Skew must not change the
+//! length of any wait.
 
 use crate::ids::UnixMs;
 use crate::platform::kubernetes::Clock;

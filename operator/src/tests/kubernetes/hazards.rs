@@ -1,4 +1,4 @@
-//! Hazards that show only on Kubernetes, each provoked by its own fault: see the fault matrix.
+//! Tests of the Kubernetes-specific hazards in the fault matrix, each triggered by its own fault.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! Random lives of a cluster on Kubernetes: edits, evictions, lost claims and faults of every kind
-//! in any mix, then quiet. The end is what the spec says, and the seed reproduces the run.
+//! Random runs of a cluster on Kubernetes, with any mix of edits, evictions, lost PVCs and faults.
+//!
+//! Once the faults stop, the cluster must match its spec. The seed reproduces the run.
 
 use std::fmt::Write as _;
 use std::sync::Arc;

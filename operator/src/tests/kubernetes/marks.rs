@@ -1,5 +1,5 @@
-//! What somebody takes away from a cluster's objects by hand, or asks of them that cannot be:
-//! labels, claims, objects that Kubernetes refuses, volumes that an earlier cluster has left.
+//! Tests of manual interference and impossible requests: removed labels, deleted PVCs, objects that
+//! Kubernetes rejects, and volumes left by an earlier cluster.
 
 use serde_json::{Value, json};
 

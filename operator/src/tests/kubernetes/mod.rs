@@ -1,5 +1,5 @@
-//! The Kubernetes platform from outside: what it renders, and real passes against an API server in
-//! this process.
+//! Black-box tests of the Kubernetes platform: rendered objects, and real passes against an
+//! in-process API server.
 
 use crate::sim::api;
 

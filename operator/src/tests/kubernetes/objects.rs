@@ -1,4 +1,5 @@
-//! The objects of a cluster, byte for byte: an accidental change of a template rolls every cluster.
+//! Compares the rendered objects byte for byte, because an accidental template change would restart
+//! every cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

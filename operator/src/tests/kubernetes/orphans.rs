@@ -1,5 +1,5 @@
-//! `kubectl delete kvc --cascade=orphan`: the object goes, its members stay, and the next object of
-//! the name has them.
+//! Tests of `kubectl delete kvc --cascade=orphan`. The members keep running, and the next KvCluster
+//! with that name adopts them.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Real passes against the API server in this process: from nothing to a cluster and back, with
-//! faults at every write.
+//! Runs real passes against the in-process API server, from creation to deletion, with faults at
+//! every write.
 
 use std::collections::BTreeMap;
 
@@ -357,8 +357,8 @@ async fn h03_two_lost_disks_of_three_are_reported_and_nothing_is_done() {
     );
     let message = message(&around, "QuorumHealthy");
     for evidence in [
-        "1 of 3 voters can take part and 2 are needed",
-        "(orders-0): it runs and has its data",
+        "1 of 3 voters can participate and 2 are needed",
+        "(orders-0): it is running and has its data",
         "(orders-1): its data directory is empty",
         "(orders-2): its data directory is empty",
     ] {

@@ -1,4 +1,4 @@
-//! A lost quorum on Kubernetes, recovered on a human's word: with faults at every write and call.
+//! Tests of requested quorum recovery on Kubernetes, with faults at every write and call.
 
 use serde_json::{Value, json};
 
@@ -118,7 +118,7 @@ async fn survivor_of_three_becomes_a_cluster_of_three_again() {
         "kubectl -n data annotate kvc orders quorate.dev/recover-quorum=from=auto,epoch=1";
     assert!(said.ends_with(command), "{said}");
     assert!(
-        said.contains("(orders-1): it runs and has its data, up to entry 101"),
+        said.contains("(orders-1): it is running and has its data, up to entry 101"),
         "{said}"
     );
     // The wrong epoch, a slot without data, and nonsense change nothing.
@@ -127,7 +127,7 @@ async fn survivor_of_three_becomes_a_cluster_of_three_again() {
     for (words, reason) in [
         ("from=1,epoch=2", "the cluster is in epoch 1"),
         ("from=0,epoch=1", "its data directory is empty"),
-        ("please", "is not understood"),
+        ("please", "is invalid"),
     ] {
         ask(&around, words);
         let mut operator = Operator::new(&around);

@@ -1,5 +1,5 @@
-//! A spec that the API server accepts and the operator must refuse, or has something to say about:
-//! it is said; nothing of a refused one reaches the cluster.
+//! Tests of specs that the API server accepts but the operator rejects or warns about. The problem
+//! must be reported, and no part of a rejected spec may reach the cluster.
 
 use std::collections::BTreeMap;
 
@@ -98,7 +98,7 @@ async fn warnings_are_shown_as_long_as_the_spec_has_them() {
     assert_eq!(condition(&around, "Ready").1, "AllReady");
     let said = message(&around, "Ready");
     assert!(
-        said.contains("Worth knowing: spec.storage.whenDeleted: Delete removes all data"),
+        said.contains("Warnings: spec.storage.whenDeleted: Delete removes all data"),
         "{said}"
     );
     operator.rests(10).await;

@@ -1,4 +1,4 @@
-//! What people ask for once, by annotation of the object.
+//! Tests of one-time requests by annotation.
 
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ async fn repeated_transfer_request_moves_leadership_once() {
     let past = status(&around).last_requests;
     assert_eq!(past.len(), 1);
     assert_eq!((past[0].request.as_str(), &past[0].token), (LEAD, &words));
-    assert!(past[0].result.contains("leads"), "{:?}", past[0]);
+    assert!(past[0].result.contains("is the leader"), "{:?}", past[0]);
 
     // Leadership has moved on, and the same manifest is applied again.
     let other = (to + 1) % 3;

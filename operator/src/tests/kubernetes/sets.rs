@@ -1,8 +1,8 @@
-//! What surrounds the operator in these tests, beside the API server and its controllers: a
-//! kubelet, and model nodes that answer the admin service over the network.
+//! The test environment alongside the API server and its controllers: a kubelet, and model nodes
+//! that serve the admin service over the network.
 //!
-//! Nodes have loopback addresses of their own and refuse what a real node refuses; invariants of
-//! the protocols are asserted where they could be broken.
+//! Each node has its own loopback address and rejects what a real node rejects. Protocol invariants
+//! are asserted wherever they could be violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

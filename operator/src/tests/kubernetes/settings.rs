@@ -1,4 +1,5 @@
-//! Settings that members take while they run: pushed by file, confirmed by each, no pod ends.
+//! Tests of reloadable settings: they are delivered by file, confirmed by each member, and restart
+//! no pod.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! The admin ports of nodes: plaintext, or mutual TLS with the files their pod has at the moment.
+//! The admin ports of the model nodes: plaintext, or mutual TLS with the pod's current files.
 //!
-//! As a real node, a fake one never speaks in the clear where it has files, and lets nobody in but
-//! the operator.
+//! Like a real node, a model node that has certificates never serves plaintext and accepts only the
+//! operator.
 
 use std::collections::BTreeMap;
 use std::io;

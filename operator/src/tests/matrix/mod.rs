@@ -1,7 +1,7 @@
-//! The fault matrix: which test provokes which hazard, and which guard it would miss.
+//! The fault matrix, which maps each hazard to its guard and to the test that triggers it.
 //!
-//! `rows.rs` is the table; `cargo xtask fix` writes it to `docs/fault-matrix.md`, and
-//! `cargo xtask faults` takes every guard out in turn and demands that its tests fail.
+//! `rows.rs` is the table, and `cargo xtask fix` writes it to `docs/fault-matrix.md`. `cargo xtask
+//! faults` disables each guard in turn and checks that its tests fail.
 
 // The words for faults and the kinds of seeds are for the document.
 #[allow(dead_code, reason = "compiled again by examples/fault_matrix.rs")]

@@ -1,5 +1,5 @@
-//! A small model of what the operator works on: slots, volumes, directories, a membership with
-//! compare-and-set. It refuses what a node refuses and asserts the invariants of the protocols.
+//! A small model of the operator's environment: slots, volumes, data directories, and a membership
+//! with compare-and-set. It rejects what a node rejects and asserts the protocol invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The ServiceAccount of the members: it may do nothing, and its token is mounted nowhere.
+//! The members' ServiceAccount. It has no permissions, and its token is not mounted.
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 

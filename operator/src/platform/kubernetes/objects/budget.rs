@@ -1,7 +1,8 @@
-//! The PodDisruptionBudget over the voters.
+//! The PodDisruptionBudget for the voters.
 //!
-//! A whole number, never a percentage: it is the quorum of the larger of what is there and what is
-//! wanted, so that it rises before the cluster grows and falls only after it has shrunk (H37, H38).
+//! The budget is an integer, never a percentage. It is the quorum of the current or the desired
+//! size, whichever is larger. It therefore rises before a scale-up and falls only after a
+//! scale-down (H37, H38).
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;

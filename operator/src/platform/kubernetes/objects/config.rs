@@ -1,9 +1,8 @@
-//! The settings that members begin with: an immutable ConfigMap whose name is a digest of its
-//! content.
+//! The members' startup settings, in an immutable ConfigMap that is named after its content digest.
 //!
-//! A running pod keeps the settings of the revision it began with (H43): a change makes another
-//! ConfigMap, and the template names it. They reach the node as the variables etcd has for its
-//! flags; flags on the command line, which are ours, win over them.
+//! A running pod keeps the settings of its revision (H43), because a change creates a new ConfigMap
+//! for the template. The node receives the settings as etcd's environment variables. The operator's
+//! command-line flags take precedence over them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `spec.clientSecrets`: the credentials of applications, in the shapes that others ask for.
+//! The Secrets of `spec.clientSecrets`: client credentials in the formats that other tools expect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
-//! Certificates of cert-manager: one object for each use that the spec leaves to it.
+//! The cert-manager Certificates, one for each use whose mode is CertManager.
 //!
-//! cert-manager writes the Secret, members mount it, and the operator checks what is in it. Where
-//! its API does not exist, applying fails with a message that says so, and nothing starts.
+//! cert-manager writes the Secret, members mount it, and the operator validates its content. If the
+//! cert-manager API is not installed, applying fails with an explanation and no member starts.
 
 use kube::core::ApiResource;
 use serde_json::{Value, json};

@@ -1,7 +1,9 @@
-//! The objects of a cluster as the spec renders to them: one file per kind. Pure.
+//! Renders the spec into a cluster's Kubernetes objects, with one file per kind. Pure.
 //!
-//! The same inputs give the same bytes, whatever the order of maps or the number of members
-//! (H42), so that a quiet cluster is never written to. Must not know: clients, live objects.
+//! The same inputs produce the same bytes, regardless of map order or the number of members (H42).
+//! The operator therefore never writes to an idle cluster.
+//!
+//! Must not know: clients, live objects.
 
 mod account;
 mod budget;

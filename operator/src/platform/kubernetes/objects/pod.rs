@@ -1,8 +1,8 @@
-//! The template of the members' pods.
+//! The pod template of the members.
 //!
-//! It passes the restricted Pod Security profile unless the spec overrides it. It depends on
-//! nothing that differs between members or changes with their number: no list of members is in it
-//! (H6), and growing the cluster restarts nobody.
+//! It satisfies the restricted Pod Security profile unless the spec overrides that. It is the same
+//! for every member and every cluster size. In particular, it has no member list (H6), so scaling
+//! restarts no pod.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The NetworkPolicy of the members: peers among themselves, the admin service for the operator,
-//! clients as the spec says.
+//! The members' NetworkPolicy. It opens the peer port to members, the admin port to the operator,
+//! and the client port as the spec specifies.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! The StatefulSet: all pods at once, none stopped but by us, claims kept whatever happens.
+//! The StatefulSet. Its pods start in parallel, only the operator restarts them, and its PVCs are
+//! always retained.
 //!
-//! Its size is not part of what is rendered: it is written by its own step with a resourceVersion,
-//! so that no template can ever shrink a cluster.
+//! The replica count is not rendered. A separate step writes it with a resourceVersion, so that
+//! applying a template can never shrink a cluster.
 
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,

@@ -1,8 +1,8 @@
-//! The settings that members take while they run: a ConfigMap that changes in place,
-//! mounted whole.
+//! The ConfigMap of settings that members reload at runtime. It is updated in place.
 //!
-//! A single file of it (`subPath`) would never change, and a variable not before the next start.
-//! Nothing of its content is in the template, so that no pod ends for a change.
+//! It is mounted as a directory, because a `subPath` mount is never updated and an environment
+//! variable changes only on restart. The pod template does not depend on its content, so a change
+//! restarts no pod.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,7 @@
-//! Certificates in the pod: volumes, mounts and the node's flags for them. Pure.
+//! The volumes, mounts and flags that provide certificates to a pod. Pure.
 //!
-//! Whole Secrets are mounted, never single files of them (`subPath`): those would never change. A
-//! Secret that is not there keeps the pod from starting, and a node whose flags name files starts
-//! no port without them.
+//! Secrets are mounted as directories, because a `subPath` mount is never updated. A missing Secret
+//! prevents the pod from starting, and a node opens no port without the files that its flags name.
 
 use k8s_openapi::api::core::v1::{
     KeyToPath, ProjectedVolumeSource, SecretProjection, SecretVolumeSource, Volume, VolumeMount,

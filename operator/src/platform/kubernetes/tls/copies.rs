@@ -1,6 +1,8 @@
-//! Which copies of the applications' credentials there are to be, and which no longer.
+//! Determines which copies of the client credentials must exist and which must be deleted.
 //!
-//! Only reads. Must not know: the shape of a copy.
+//! This module only reads.
+//!
+//! Must not know: the format of a copy.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,10 @@
-//! The operator as a caller of the admin service: a certificate of its own, never stored.
+//! The operator's client certificate for the admin service, which is kept only in memory.
 //!
-//! It holds the authority's key, so a leaf in memory is worth as much as one in a Secret and cannot
-//! be read by others. It is signed by whom everybody trusts in the phase of the moment, and trusts
-//! both authorities while there are two. Must not know: which calls are made.
+//! The operator holds the CA key, so it can issue this certificate at any time and need not expose
+//! it in a Secret. The signer is the CA that all members trust in the current rotation phase.
+//! During a rotation, the operator trusts both CAs.
+//!
+//! Must not know: which calls are made.
 
 use quorate_api::tls::Material;
 use quorate_api::tls::client::Pem;
@@ -35,7 +37,7 @@ impl AdminCredentials {
     ) -> Security {
         let peer = secrets.managed.get(&Use::Peer);
         let Some((peer, signer)) = peer.and_then(|peer| Some((peer, peer.signer()?))) else {
-            return Security::Missing("its certificates are not issued yet".to_owned());
+            return Security::Missing("its certificates have not been issued yet".to_owned());
         };
         let bundle = peer.bundle(true, true);
         let mark = format!(
@@ -60,7 +62,7 @@ impl AdminCredentials {
             mark,
             renew_at_s: renew_at_s(now_s, until_s),
             material: Material {
-                trusted_ca: Some(pem("the authority of the members", &bundle)),
+                trusted_ca: Some(pem("the members' CA", &bundle)),
                 identity: Some((
                     pem("the operator's certificate", &issued.certificate_pem),
                     pem("the operator's key", &issued.key_pem),

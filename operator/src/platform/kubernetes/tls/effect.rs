@@ -1,8 +1,8 @@
-//! One step for certificates: a write to a Secret, under the version this pass saw.
+//! Applies one certificate step by writing a Secret at the resourceVersion that this pass read.
 //!
-//! What a step is for is decided in `crate::certificates`. A Secret is created, or changed with its
-//! version; a write that comes late is refused and planned again. What applications are given is
-//! written before what members are given: when that is interrupted, the step is still due.
+//! `crate::certificates` chooses the step. An outdated write is rejected and planned again. The
+//! applications' Secret is written before the members' Secret, so an interrupted step is still due
+//! in the next pass.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -68,7 +68,9 @@ impl Kubernetes {
         let secrets = live.secrets.as_ref();
         let kept = secrets.and_then(|secrets| secrets.managed.get(&of));
         let kept = kept.ok_or_else(|| {
-            Error::Conflict("the certificates were not read, or are not kept here".to_owned())
+            Error::Conflict(
+                "the certificates were not read, or the operator does not manage them".to_owned(),
+            )
         })?;
         let names = &live.names;
         let life_s = life_s(&cluster.spec.tls, of);
@@ -107,7 +109,7 @@ impl Kubernetes {
                 let next = kept
                     .next
                     .as_ref()
-                    .ok_or_else(|| Error::Conflict("there is no next authority".to_owned()))?;
+                    .ok_or_else(|| Error::Conflict("the next CA does not exist".to_owned()))?;
                 let change = Change::default().pair(CURRENT, next.kept());
                 let change = change.without(NEXT.0).without(NEXT.1);
                 self.write(names, authority, phase(change, Phase::Stable))
@@ -119,16 +121,18 @@ impl Kubernetes {
                     Signer::Current => kept.current.as_ref(),
                     Signer::Next => kept.next.as_ref(),
                 };
-                let signer = signer
-                    .ok_or_else(|| Error::Conflict("there is no authority to sign".to_owned()))?;
+                let signer = signer.ok_or_else(|| {
+                    Error::Conflict("there is no CA to sign the certificate".to_owned())
+                })?;
                 let life = (now_s, life_s);
                 let extra = &cluster.spec.tls.client.extra_names;
                 self.issue_leaf((names, extra), (of, kept), signer, life, asked.as_ref())
                     .await
             }
-            Step::Wait { .. } | Step::Rest { .. } => {
-                Err(Error::Refused(format!("{} is no effect", step.name())))
-            }
+            Step::Wait { .. } | Step::Rest { .. } => Err(Error::Refused(format!(
+                "certificate step {} has nothing to apply",
+                step.name()
+            ))),
         }
     }
 

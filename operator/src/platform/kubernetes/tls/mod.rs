@@ -1,18 +1,19 @@
-//! Certificates on Kubernetes: the Secrets that hold them, and the operator's own connection.
+//! Certificates on Kubernetes: their Secrets, and the operator's own credentials.
 //!
-//! | Secret | Holds | Who reads it |
+//! | Secret | Content | Read by |
 //! |---|---|---|
-//! | `<name>-peer-ca`, `<name>-client-ca` | the authority with its key, the next one, the phase | the operator |
+//! | `<name>-peer-ca`, `<name>-client-ca` | the CA with its key, the next CA, the phase | the operator |
 //! | `<name>-peer-tls`, `<name>-client-tls` | bundle, leaf and key | members, as files |
 //! | `<name>-client-credentials` | the same for applications | applications |
 //! | those of `spec.clientSecrets` | copies of it (`copies.rs`) | hosted control planes |
 //!
-//! `source.rs` says which of them a port takes its files from, `store.rs` reads and understands
-//! them, `provided.rs` checks those that somebody else keeps, `view.rs` puts both into the
-//! planner's words, `effect.rs` carries out one step, `credentials.rs` is the operator as a caller
-//! of the admin service. When what changes is decided in `crate::certificates`. The admin port
-//! always has certificates that the operator keeps: a leaf that somebody else provides for peers
-//! opens it to nobody.
+//! `source.rs` chooses the Secret for each port, `store.rs` reads and parses Secrets, and
+//! `provided.rs` validates user-provided ones. `view.rs` converts both kinds for the planner,
+//! `effect.rs` applies one step, and `credentials.rs` authenticates the operator to the admin
+//! service. `crate::certificates` decides when certificates change.
+//!
+//! The admin port always uses operator-managed certificates, so a user-provided peer certificate
+//! grants no access to it.
 
 mod copies;
 mod credentials;

@@ -1,7 +1,8 @@
-//! Certificates that somebody else keeps, checked before members meet them. Pure.
+//! Validates user-provided certificates before members use them. Pure.
 //!
-//! What is found here is what a handshake would find later, on every member at once. Must not know:
-//! clients, the planner.
+//! A problem that is missed here would later fail the handshakes of all members simultaneously.
+//!
+//! Must not know: clients, the planner.
 
 use std::sync::Arc;
 
@@ -69,8 +70,8 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
     let mut extra = spec.client.extra_names.iter().filter(|_| of == Use::Client);
     if let Some(missing) = extra.find(|it| !leaf.dns_names.contains(it) && !leaf.covers(it)) {
         let text = format!(
-            "Secret {name} has no certificate for {missing} yet. If this lasts, run `kubectl describe \
-             certificate` to see why cert-manager does not issue it."
+            "Secret {name} has no certificate for {missing} yet. If this persists, run `kubectl \
+             describe certificate` to see why cert-manager has not issued it."
         );
         return Err((Some(found), Problem::Awaited(text)));
     }
@@ -80,8 +81,7 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
     let (ca_name, pem) = delivered.authority();
     let Some(pem) = pem else {
         let text = format!(
-            "Secret {ca_name} has no {BUNDLE}: without a common authority nobody can tell whom to \
-             trust."
+            "Secret {ca_name} has no {BUNDLE}. Members need a common CA to verify certificates."
         );
         return Err((Some(found), Problem::NotShared(text)));
     };
@@ -103,7 +103,7 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
     match checked {
         Ok(()) => Ok(found),
         Err(failure) => {
-            let text = format!("Secret {name}: {LEAF} would be refused: {}.", failure.text);
+            let text = format!("Secret {name}: {LEAF} would be rejected: {}.", failure.text);
             let problem = match failure.reason {
                 Reason::UnknownAuthority => Problem::NotShared(text),
                 _ => Problem::Unusable(text),
@@ -116,7 +116,7 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
 fn absent(name: &str, of: Use, spec: &TlsSpec) -> Problem {
     Problem::Absent(match super::mode(spec, of) {
         TlsMode::CertManager => format!(
-            "Secret {name} is not there yet: cert-manager has not issued the certificate. See \
+            "Secret {name} does not exist yet: cert-manager has not issued the certificate. See \
              `kubectl describe certificate`."
         ),
         TlsMode::OperatorManaged | TlsMode::Secret | TlsMode::Disabled => format!(
@@ -146,8 +146,10 @@ fn in_time(leaf: &ProvidedLeaf, now_s: i64) -> Result<(), HandshakeFailure> {
     }
     if now_s < leaf.not_before_s {
         let (from, now) = (utc(leaf.not_before_s), utc(now_s));
-        let text =
-            format!("it is not valid before {from}, and here it is {now}: set the clocks by NTP");
+        let text = format!(
+            "it is not valid before {from}, and the operator's time is {now}: \
+                synchronize the clocks with NTP"
+        );
         return Err(HandshakeFailure::new(Reason::NotYetValid, text));
     }
     Ok(())
@@ -157,6 +159,9 @@ fn named(leaf: &Certificate, host: &str) -> Result<(), HandshakeFailure> {
     if leaf.covers(host) {
         return Ok(());
     }
-    let text = format!("it is issued for {}, and clients dial {host}", leaf.names());
+    let text = format!(
+        "it is issued for {}, but clients connect to {host}",
+        leaf.names()
+    );
     Err(HandshakeFailure::new(Reason::WrongName, text))
 }

@@ -1,10 +1,10 @@
-//! Which Secret members take their certificates from, and when those for peers may come from
-//! another.
+//! Chooses the Secret that members mount, and decides when the peer Secret can be switched.
 //!
-//! Members are restarted one by one, so that for a while some have the files of one Secret and some
-//! those of the other. Unless all of them accept each other, the first restart takes a member away
-//! from its peers. Until that is certain, pods keep the Secret that they have. Must not know: the
-//! planner.
+//! During a rolling restart, some members use the old Secret and others the new one. Unless they
+//! all accept each other, the first restart disconnects a member from its peers. Pods therefore
+//! keep their current Secret until mutual trust is confirmed.
+//!
+//! Must not know: the planner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -179,8 +179,9 @@ impl Kubernetes {
                     }
                 })?;
                 Problem::Awaited(format!(
-                    "Members get the peer certificates of Secret {} once every one of them has taken \
-                     the newest {BUNDLE} of Secret {}, which takes a minute or two. {} has not yet.",
+                    "Members will switch to the peer certificates of Secret {} once all of them \
+                     have loaded the latest {BUNDLE} of Secret {}, which takes a minute or two. \
+                     {} has not loaded it yet.",
                     wanted.secret,
                     old.authority(),
                     names.pod(*slot)
@@ -201,14 +202,14 @@ impl Kubernetes {
         now_s: i64,
     ) -> Result<String, Problem> {
         let refused = format!(
-            "Members keep the peer certificates of Secret {}: one that is restarted with those of \
-             Secret {} would be refused by the others",
+            "Members keep the peer certificates of Secret {}: a member restarted with those of \
+             Secret {} would be rejected by its peers",
             old.secret, new.secret
         );
         let managed = Source::managed(names, Use::Peer);
         if *old == managed || *new == managed {
             return Err(Problem::NotShared(format!(
-                "{refused}. Set spec.tls.peer back. To change it nevertheless, stop all members: set \
+                "{refused}. Set spec.tls.peer back. To change it anyway, stop all members: set \
                  spec.hibernate to true, and to false once the cluster is Hibernated."
             )));
         }
@@ -223,9 +224,9 @@ impl Kubernetes {
             return Ok(theirs.authority().1.map(digest).unwrap_or_default());
         }
         Err(Problem::NotShared(format!(
-            "{refused}, because different authorities have signed the two. Put the certificates of \
-             both authorities into {BUNDLE} of Secret {} and of Secret {}; the change then goes on by \
-             itself. Take the old authority out when TLSReady has the reason Ready.",
+            "{refused}, because different CAs signed them. Put both CA certificates into \
+             {BUNDLE} of Secret {} and of Secret {}; the change then continues automatically. \
+             Remove the old CA when TLSReady has the reason Ready.",
             old.authority(),
             new.authority()
         )))

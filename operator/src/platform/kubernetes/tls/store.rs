@@ -1,7 +1,9 @@
-//! The Secrets as a pass reads them, and what is in them.
+//! Reads and parses the certificate Secrets.
 //!
-//! Read by name and live; Secrets are never listed or watched. One that belongs to somebody else is
-//! never used. Must not know: what is done about what is found.
+//! Secrets are read live and by name, and are never listed or watched. A Secret that has another
+//! owner is never used.
+//!
+//! Must not know: how the results are acted on.
 
 use std::collections::BTreeMap;
 
@@ -135,8 +137,8 @@ impl Kubernetes {
             let is_foreign = |secret: &Secret| !names.own(&secret.metadata);
             if secret.as_ref().is_some_and(is_foreign) {
                 return Err(Error::Refused(format!(
-                    "Secret {name} exists and was not made for this cluster. Remove or rename it, \
-                     or wait until the cluster it belongs to is gone"
+                    "Secret {name} exists and does not belong to this cluster. Remove or rename \
+                     it, or wait until the cluster that owns it is deleted"
                 )));
             }
             found.push(secret);
@@ -195,7 +197,9 @@ impl Managed {
         let phase = match annotation(secret, PHASE) {
             None => Phase::Stable,
             Some(text) => Phase::parse(text).ok_or_else(|| {
-                unreadable(&format!("its annotation {PHASE} names no phase: {text}"))
+                unreadable(&format!(
+                    "its annotation {PHASE} has an unknown phase: {text}"
+                ))
             })?,
         };
         Ok(Managed {

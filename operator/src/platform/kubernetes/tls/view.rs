@@ -1,6 +1,8 @@
-//! What the Secrets hold and what members report, in the planner's words. Pure.
+//! Converts the content of the Secrets and the members' reports for the planner. Pure.
 //!
-//! Assumes Secrets and reports of the same pass. Must not know: clients.
+//! Assumes that both come from the same pass.
+//!
+//! Must not know: clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -149,8 +151,9 @@ fn replaced(kept: &Managed, of: Use, around: &Around) -> Option<String> {
     let is_told = of == Use::Client && around.now_s < since_s.saturating_add(CLIENT_GRACE_S);
     is_told.then(|| {
         format!(
-            "A new client authority was made at {}, in place of one that is gone. Applications that still \
-             use certificates of the old one are refused: give them those of Secret {}.",
+            "A new client CA was generated at {}, because the previous one was missing. \
+             Applications that still use certificates from the old CA are rejected. Give them \
+             the certificates in Secret {}.",
             quorate_api::tls::certificate::utc(since_s),
             credentials_name(around.names)
         )
