@@ -1,8 +1,8 @@
-//! Puts the programs of the test cluster into a cache, once per version.
+//! Installs the test cluster's binaries into a cache, once per version.
 //!
-//! With micromamba on the PATH, Kubernetes and helm are conda-forge's, which takes seconds. Without
-//! it they are built from their Go modules like the others, in twenty minutes on two cores. Two
-//! calls at once wait for each other.
+//! With micromamba on the PATH, Kubernetes and helm come from conda-forge, which takes seconds.
+//! Otherwise they are built from their Go modules like the other binaries, which takes twenty
+//! minutes on two cores. Concurrent builds wait for each other.
 
 use crate::versions::{self, PROGRAMS, Program, Source};
 use anyhow::{Context, Result};
@@ -16,7 +16,7 @@ pub fn build() -> Result<PathBuf> {
     let bin = cache.join("bin");
     std::fs::create_dir_all(&bin).with_context(|| format!("cannot create {}", bin.display()))?;
     let lock = std::fs::File::create(cache.join("build.lock"))?;
-    shell::with_progress("kube build: waiting for another one", || lock.lock())
+    shell::with_progress("kube build: waiting for another build", || lock.lock())
         .context("cannot wait for another build of the tools")?;
     etcd::oracle()?;
     let stamp =
@@ -37,7 +37,7 @@ pub fn build() -> Result<PathBuf> {
             shell::with_progress(&what, || build_one(&cache, program, &fresh))
                 .with_context(|| format!("cannot build {name} {version}"))?;
         }
-        std::fs::rename(&fresh, bin.join(name)).context("cannot put the program in place")?;
+        std::fs::rename(&fresh, bin.join(name)).context("cannot install the binary")?;
         std::fs::write(stamp(program), "")?;
     }
     Ok(bin)
@@ -156,7 +156,7 @@ fn kubernetes_module(folder: &Path) -> Result<()> {
         folder.parent().context("a folder inside the cache")?,
         &["mod", "download", "-json", &module],
     )?)?;
-    let path = found["GoMod"].as_str().context("go names no go.mod")?;
+    let path = found["GoMod"].as_str().context("go reported no go.mod")?;
     let theirs = std::fs::read_to_string(path)?;
     std::fs::write(folder.join("go.mod"), wrapper_module(version, &theirs))?;
     go::run(folder, &["mod", "tidy"])?;

@@ -1,7 +1,7 @@
-//! The run's own control group in every hierarchy: without one, two kubelets on a machine would
-//! clean up each other's pods.
+//! Creates a control group for the run in every hierarchy. Without it, two kubelets on one machine
+//! would clean up each other's pods.
 //!
-//! Knows both layouts: one tree per controller (v1, also mixed) and the single tree (v2).
+//! Supports both one tree per controller (v1 and hybrid) and the unified tree (v2).
 
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ pub fn remove(name: &str) -> Result<()> {
             }
             attempts += 1;
             if attempts == REMOVE_ATTEMPTS {
-                bail!("{} still holds processes", group.display());
+                bail!("{} still contains processes", group.display());
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -89,8 +89,12 @@ fn delegate(group: &Path) -> Result<()> {
         .split_whitespace()
         .map(|controller| format!("+{controller}"))
         .collect();
-    std::fs::write(group.join("cgroup.subtree_control"), wanted.join(" "))
-        .with_context(|| format!("cannot hand controllers down from {}", group.display()))
+    std::fs::write(group.join("cgroup.subtree_control"), wanted.join(" ")).with_context(|| {
+        format!(
+            "cannot delegate cgroup controllers from {}",
+            group.display()
+        )
+    })
 }
 
 fn remove_below(group: &Path) -> std::io::Result<()> {

@@ -1,4 +1,4 @@
-//! The run's configuration files, made from the texts in `assets/`.
+//! Generates the run's configuration files from the templates in `assets/`.
 
 use crate::packages::CNI_FOLDER;
 use crate::run::Run;

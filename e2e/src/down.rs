@@ -1,5 +1,5 @@
-//! `cargo xtask kube down`: ends runs, also those whose start failed halfway or whose holder died.
-//! Doing it twice is doing it once.
+//! `cargo xtask kube down`: stops runs, including those that failed to start or whose holder died.
+//! It is idempotent.
 
 use crate::holder;
 use crate::run::Run;
@@ -20,7 +20,7 @@ pub fn down(name: Option<&str>) -> Result<()> {
     let mut failed = Vec::new();
     for run in runs.iter().filter(|run| run.exists()) {
         match end(run) {
-            Ok(()) => println!("kube down: {} is gone", run.name()),
+            Ok(()) => println!("kube down: removed {}", run.name()),
             Err(error) => failed.push(format!("{}: {error:#}", run.name())),
         }
     }

@@ -1,10 +1,11 @@
-//! The process outside that a run hangs on: it starts the first process of the run's namespaces,
-//! waits for a reason to end, and removes what the kernel does not remove by itself: the control
-//! groups and the run's folder.
+//! The holder process, which owns a run from outside its namespaces.
 //!
-//! Reasons to end: a word on the control socket; the death of whoever started the run, unless that
-//! one had said before that the run shall stay; the end of the first process. If the holder itself
-//! is killed, everything in the namespaces dies with it, and `down` removes the rest.
+//! It starts the first process inside the namespaces and waits. On shutdown, it removes what the
+//! kernel does not: the control groups and the run's directory.
+//!
+//! It shuts down on a message to the control socket, when the first process exits, or when the
+//! process that started the run dies without having detached it. If the holder is killed,
+//! everything in the namespaces dies with it, and `down` removes the rest.
 
 use crate::cgroups;
 use crate::run::Run;
@@ -56,7 +57,7 @@ fn hold_until_end(run: &Run) -> Result<()> {
     let waiter = watch_first_process(first, reasons);
     let mut why = reason.recv().context("all watchers are gone")?;
     if matches!(why, Reason::FirstProcessEnded) && !run.join("ready").exists() {
-        fail(run, "the first process ended; log/holder.log says why");
+        fail(run, "the first process exited; see log/holder.log");
         why = reason.recv().context("all watchers are gone")?;
     }
     eprintln!("ending: {why:?}");
@@ -64,7 +65,8 @@ fn hold_until_end(run: &Run) -> Result<()> {
 }
 
 fn prepare(run: &Run) -> Result<(UnixListener, Child)> {
-    let listener = UnixListener::bind(run.control()).context("cannot listen for the end")?;
+    let listener =
+        UnixListener::bind(run.control()).context("cannot listen on the control socket")?;
     cgroups::create(&run.cgroup())?;
     for node in run.options()?.topology.nodes() {
         cgroups::create(&run.cgroup_of(node))?;
@@ -128,7 +130,7 @@ fn end(run: &Run, lifeline: ChildStdin, ended: &std::sync::mpsc::Receiver<()>) -
     }
     kill_first_process(run)?;
     if ended.recv_timeout(END_MAX).is_err() {
-        bail!("the first process of {} does not end", run.name());
+        bail!("the first process of {} does not exit", run.name());
     }
     Ok(())
 }

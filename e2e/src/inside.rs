@@ -1,8 +1,8 @@
-//! What runs inside the run's own namespaces: the first process, and the one that brings
-//! Kubernetes up and keeps it up.
+//! The processes inside the run's namespaces: the first process, and the supervisor that starts
+//! Kubernetes and keeps it running.
 //!
-//! When the first process ends, the kernel kills every other process of the namespace and drops its
-//! mounts and its network. That, and not a list of things to undo, is why nothing is left behind.
+//! When the first process exits, the kernel kills every other process in the namespace and drops
+//! its mounts and network. Cleanup therefore needs no list of things to undo.
 
 use crate::image::{self, archive};
 use crate::processes::Processes;
@@ -38,7 +38,7 @@ pub fn first_process(run: &Run) -> Result<()> {
     let pid = std::fs::read_link("/proc/self")?
         .to_string_lossy()
         .parse()
-        .context("/proc/self is no number")?;
+        .context("/proc/self is not a number")?;
     let start_ticks = start_ticks(pid).context("a process without a start time")?;
     take_over_mounts().context("cannot take over the mounts")?;
     run.write_first_process(FirstProcess { pid, start_ticks })?;
@@ -130,7 +130,7 @@ fn bring_up(run: &Run, processes: &mut Processes) -> Result<()> {
             output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("False")
         })
     };
-    wait::try_until("the API server answers", READY_MAX, || {
+    wait::try_until("the API server responds", READY_MAX, || {
         processes.all_run()?;
         Ok(kubectl(&["get", "--raw", "/readyz"]))
     })?;
@@ -171,7 +171,7 @@ fn load_images(run: &Run) -> Result<()> {
     for node in options.topology.nodes() {
         let socket = run.containerd(node);
         let socket = socket.to_string_lossy();
-        wait::until("containerd answers", READY_MAX, || {
+        wait::until("containerd responds", READY_MAX, || {
             Path::new(&*socket).exists() && shell_in("ctr", &["-a", &socket, "version"]).is_ok()
         })?;
     }

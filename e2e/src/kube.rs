@@ -116,7 +116,7 @@ impl Kube {
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<JoinHandle<Result<T>>> {
         let network = File::open(format!("/proc/{}/ns/net", self.pid()));
-        let network = network.context("the run's network is gone")?;
+        let network = network.context("the run's network no longer exists")?;
         Ok(std::thread::spawn(move || {
             // Changes this thread alone; it never goes back, and ends with the work.
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))

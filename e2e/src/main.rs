@@ -1,15 +1,18 @@
-//! What `cargo xtask kube` and `cargo xtask image` start: a real Kubernetes on this machine,
-//! the scenarios that run on it, and the container image that they need.
+//! The implementation of `cargo xtask kube` and `cargo xtask image`: a real Kubernetes cluster on
+//! this machine, the scenarios that run on it, and their container image.
 //!
-//! The control plane, a kubelet with containerd, DNS and volumes, in a network, process and mount
-//! namespace of its own: several runs exist side by side, nothing leads out of them, and nothing of
-//! them is left. Needs root and Go; `packages` lists what it takes from Debian.
+//! A *run* consists of the control plane, a kubelet with containerd, DNS and volumes, in separate
+//! network, PID and mount namespaces. Runs can coexist, have no outside network access, and leave
+//! nothing behind. They need root and Go, and `packages` lists the required Debian packages.
 //!
-//! Who does what: `up` starts the `holder`, which starts the first process of the namespaces
-//! (`inside`), which starts the supervisor (`inside`), which starts the `processes`. Each of them
-//! ends when the one before it does.
+//! Each process starts the next, and exits when the previous one does:
 //!
-//! It does not enforce network policies, has no load balancers, and cannot pull images.
+//! ```text
+//! up ──> holder ──> first process ──> supervisor ──> Kubernetes components
+//!       (holder)      (inside)         (inside)          (processes)
+//! ```
+//!
+//! The cluster does not enforce network policies, has no load balancers, and cannot pull images.
 
 mod build;
 mod cgroups;
@@ -45,7 +48,7 @@ use std::time::Duration;
 enum Cli {
     /// Builds the container image without a registry, as the Dockerfile does.
     Image(image::Options),
-    /// A real Kubernetes in namespaces of its own, and the tests that need one.
+    /// Manages isolated Kubernetes test clusters (runs), and runs the end-to-end tests.
     Kube {
         #[command(subcommand)]
         command: KubeCommand,
@@ -54,30 +57,30 @@ enum Cli {
 
 #[derive(Subcommand)]
 enum KubeCommand {
-    /// Builds every program of the test cluster into a cache, once: in 8 minutes on two idle cores,
-    /// in up to 40 on busy ones.
+    /// Builds and caches the test cluster's binaries. This takes 8 minutes on two idle cores, and
+    /// up to 40 on busy ones.
     Build,
-    /// Says whether this machine can run the test cluster; fails with what it lacks.
+    /// Checks whether this machine can run the test cluster, and reports what is missing.
     Able,
     /// Starts a run and leaves it running.
     Up(up::Options),
-    /// Ends runs and removes every trace of them.
+    /// Stops runs and removes every trace of them.
     Down {
-        /// Which run; all of them when left out.
+        /// The run to stop. Default: all runs.
         name: Option<String>,
     },
     /// Lists the runs.
     List,
     /// Runs a command in a run's network with its kubectl, helm and credentials.
     Exec {
-        /// Which run; may be left out when there is only one.
+        /// The name of the run. Optional if there is only one.
         #[arg(long)]
         name: Option<String>,
         /// The command and its arguments.
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
-    /// Starts a run for one command, which finds itself in it as with `exec`, and ends it.
+    /// Starts a run, executes one command in it as `exec` does, and stops the run.
     Run {
         /// Image archives to load into the node.
         #[arg(long = "image")]
@@ -88,7 +91,7 @@ enum KubeCommand {
     },
     /// Loads an image archive into a run's node.
     Load {
-        /// Which run; may be left out when there is only one.
+        /// The name of the run. Optional if there is only one.
         #[arg(long)]
         name: Option<String>,
         /// The archive, as `cargo xtask image` writes it.
@@ -136,7 +139,7 @@ fn run(command: KubeCommand) -> Result<()> {
         KubeCommand::Build => {
             packages::install()?;
             let folder = build::build()?;
-            println!("kube build: all programs are in {}", folder.display());
+            println!("kube build: all binaries are in {}", folder.display());
             Ok(())
         }
         KubeCommand::Able => {
@@ -180,7 +183,7 @@ fn execute(kube: &Kube, command: &[String]) -> Result<()> {
     let status = kube.command(program).args(args).status();
     let status = status.with_context(|| format!("cannot start {program}"))?;
     if !status.success() {
-        bail!("{program} ended with {status}");
+        bail!("{program} exited with {status}");
     }
     Ok(())
 }

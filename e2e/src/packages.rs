@@ -1,4 +1,4 @@
-//! What the test cluster takes from Debian: the container runtime, plug-ins, and small tools.
+//! The Debian packages that the test cluster needs: the container runtime, plugins and small tools.
 
 use anyhow::{Result, bail};
 use quorate_support::packages;
@@ -30,7 +30,7 @@ pub fn install() -> Result<()> {
     }
     if find("apt-get").is_none() {
         bail!(
-            "missing programs: install what your system calls {}",
+            "missing binaries: install your system's packages for {}",
             missing.join(", ")
         );
     }

@@ -1,8 +1,8 @@
-//! Whether this machine can run the test cluster at all: tried out, not guessed, in a namespace
-//! that is gone a moment later.
+//! Checks whether this machine can run the test cluster, by trying each feature in a temporary
+//! namespace.
 //!
-//! Containers and shared build machines often allow some of it. A run would fail there too, but
-//! late, and by what a plug-in or the kubelet has to say about it.
+//! Containers and shared build machines often allow only some of the features. A run would fail
+//! there too, but late and with an obscure error from a plugin or the kubelet.
 
 use crate::{cgroups, packages};
 use anyhow::{Context, Result, bail};
@@ -10,25 +10,22 @@ use std::process::{Command, Stdio};
 
 /// What a run does in its namespaces, as a shell does it, and what it is for.
 const TRIALS: &[(&str, &str)] = &[
-    ("processes of a namespace's own", "mount -t proc proc /proc"),
+    ("a separate PID namespace", "mount -t proc proc /proc"),
     (
         "an empty /run",
         "mount -t tmpfs tmpfs /run; mkdir /run/u /run/w",
     ),
     (
-        "changes to /var that stay inside (an overlay)",
+        "an overlay mount on /var",
         "mount -t overlay overlay -o lowerdir=/var,upperdir=/run/u,workdir=/run/w /var",
     ),
-    (
-        "pairs of network devices",
-        "ip link add able0 type veth peer name able1",
-    ),
+    ("veth pairs", "ip link add able0 type veth peer name able1"),
     (
         "forwarding between pods",
         "echo 1 > /proc/sys/net/ipv4/ip_forward",
     ),
     (
-        "rules of the packet filter",
+        "iptables rules",
         "iptables --table nat --append POSTROUTING --jump MASQUERADE",
     ),
 ];
@@ -36,13 +33,13 @@ const TRIALS: &[(&str, &str)] = &[
 /// Tries everything that a run needs from the machine.
 pub fn check() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        bail!("the test cluster needs root: it makes namespaces, mounts and control groups");
+        bail!("the test cluster needs root: it creates namespaces, mounts and control groups");
     }
     packages::install().context("the test cluster needs packages that cannot be installed")?;
     let group = format!("quorate-e2e-able-{}", std::process::id());
     let made = cgroups::create(&group);
     made.and(cgroups::remove(&group))
-        .context("the test cluster needs control groups of its own")?;
+        .context("the test cluster needs to create control groups")?;
     let output = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .args(["--propagation", "private", "--", "sh", "-c"])
@@ -54,7 +51,8 @@ pub fn check() -> Result<()> {
         let mut said = String::from_utf8_lossy(&output.stderr).into_owned();
         said.push_str(&String::from_utf8_lossy(&output.stdout));
         bail!(
-            "the test cluster needs root in namespaces of its own, and this machine does not allow it: {}",
+            "the test cluster needs root in separate namespaces, and this machine does not allow \
+             it: {}",
             said.trim()
         );
     }

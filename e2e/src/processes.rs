@@ -67,7 +67,7 @@ impl Processes {
     pub fn all_run(&mut self) -> Result<()> {
         for (spec, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
-                bail!("{} ended with {status}", spec.name);
+                bail!("{} exited with {status}", spec.name);
             }
         }
         Ok(())
@@ -83,7 +83,7 @@ impl Processes {
                 child.kill()?;
                 child.wait()?;
             } else if let Some(status) = child.try_wait()? {
-                eprintln!("{} ended with {status}: starting it again", spec.name);
+                eprintln!("{} exited with {status}: restarting it", spec.name);
                 spec.args.extend(spec.again.take().map(str::to_owned));
                 *child = spawn(&self.run, spec)?;
             }

@@ -1,10 +1,12 @@
-//! Volumes for claims: a folder each, grown online, removed as their reclaim policy says.
+//! A volume provisioner that backs each PVC with a directory, expands it online, and honors its
+//! reclaim policy.
 //!
-//! They are `local` volumes, because these honour `fsGroup`, so that pods without root can write.
-//! Their size is bookkeeping, except in the class `sized`: there each has a file system of its
-//! own, in memory, that is full when it should be. Its mount is seen inside the namespace only,
-//! and goes with it. Asks the API five times a second over the plain port inside the namespace.
-//! Decisions are pure (`for_claim`, `for_volume`), effects follow.
+//! The volumes are `local` volumes, because those honor `fsGroup`, which lets non-root pods write.
+//! Their size is not enforced, except in the class `sized`, where each volume is an in-memory file
+//! system of that size. That mount exists only inside the namespace and disappears with it.
+//!
+//! The provisioner polls the API five times a second on the plaintext port inside the namespace.
+//! Its decisions are pure functions (`for_claim`, `for_volume`).
 
 use crate::processes::PLAIN_API_PORT;
 use crate::run::Run;
@@ -238,10 +240,10 @@ fn request(method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
     )?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer)?;
-    let answer = String::from_utf8(answer).context("the API's answer is not UTF-8")?;
+    let answer = String::from_utf8(answer).context("the API response is not UTF-8")?;
     let (head, body) = answer
         .split_once("\r\n\r\n")
-        .context("the API's answer has no end of headers")?;
+        .context("the API response has incomplete headers")?;
     let status = head.split(' ').nth(1).unwrap_or_default();
     match status {
         "200" | "201" | "202" => Ok(serde_json::from_str(body)?),

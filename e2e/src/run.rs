@@ -1,8 +1,9 @@
-//! One run of the test cluster: a folder that holds all of its state, and the names of what is in
-//! it.
+//! One run of the test cluster: the directory that holds its state, and the paths inside it.
 //!
-//! The folder's name is the run's name. Several runs exist side by side; whoever creates the folder
-//! owns it. Must not know: what the processes are.
+//! The directory is named after the run. Runs can coexist, and the process that creates a directory
+//! owns it.
+//!
+//! Must not know: which processes run.
 
 use crate::topology::{Node, Topology};
 use anyhow::{Context, Result, bail, ensure};
@@ -62,12 +63,12 @@ pub fn start_ticks(pid: u32) -> Option<u64> {
 /// vain.
 fn check_space(folder: &Path) -> Result<()> {
     let disk = rustix::fs::statvfs(folder)
-        .with_context(|| format!("cannot see how full {} is", folder.display()))?;
+        .with_context(|| format!("cannot read the free space of {}", folder.display()))?;
     let free = disk.f_bavail * disk.f_frsize;
     ensure!(
         free >= SPACE,
-        "a run needs {} GiB of free disk at {}, and there are {:.1}: free some, or name another \
-         folder in QUORATE_KUBE_RUN",
+        "a run needs {} GiB of free disk at {}, but only {:.1} are free: free up space, or set \
+         QUORATE_KUBE_RUN to another directory",
         SPACE >> 30,
         folder.display(),
         free as f64 / f64::from(1 << 30)
@@ -90,13 +91,14 @@ impl Run {
         // The run's processes see their own /run, and writes to /var stay with them.
         if base.starts_with("/run") || base.starts_with("/var") {
             bail!(
-                "{} cannot hold a run: it is below /run or /var; name another folder in \
-                 QUORATE_KUBE_RUN",
+                "{} cannot hold a run: it is below /run or /var; set QUORATE_KUBE_RUN to another \
+                 directory",
                 base.display()
             );
         }
-        std::fs::create_dir(&run.path)
-            .with_context(|| format!("is there a run called {name:?} already? {}", run.shown()))?;
+        std::fs::create_dir(&run.path).with_context(|| {
+            format!("does a run called {name:?} already exist? {}", run.shown())
+        })?;
         std::fs::create_dir(run.path.join("log"))?;
         Ok(run)
     }
@@ -105,7 +107,10 @@ impl Run {
     pub fn named(name: &str) -> Result<Self> {
         let usable = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(usable) {
-            bail!("{name:?} is no name for a run: use up to {NAME_MAX} of a-z, 0-9 and dashes");
+            bail!(
+                "{name:?} is not a valid run name: use up to {NAME_MAX} lower-case letters, \
+                digits and dashes"
+            );
         }
         Ok(Self {
             path: Self::base().join(name),
@@ -206,7 +211,7 @@ impl Run {
         let whole = self.join("first-process.json");
         let part = self.join("first-process.part");
         std::fs::write(&part, serde_json::to_string(&first)?)?;
-        std::fs::rename(part, whole).context("cannot note the first process")
+        std::fs::rename(part, whole).context("cannot record the first process")
     }
 
     pub fn first_process(&self) -> Option<FirstProcess> {

@@ -1,7 +1,7 @@
-//! What a run may not leave on the host: `test` looks for it after every run.
+//! Detects anything that a run has left on the host. `test` checks this after every run.
 //!
-//! Looks only for what belongs to one run, so that other runs on the machine do not matter, and for
-//! folders that the run's programs make where nobody told them not to.
+//! It looks only for that run's resources, so other runs on the machine do not interfere. It also
+//! looks for directories that the run's binaries create by default.
 
 use crate::inside::KERNEL_SETTINGS;
 use crate::run::Run;
@@ -46,11 +46,11 @@ impl Before {
     pub fn compare(&self, run: &Run) -> Result<()> {
         let mut traces: Vec<String> = usual_folders()
             .difference(&self.folders)
-            .map(|folder| format!("the folder {folder}"))
+            .map(|folder| format!("the directory {folder}"))
             .collect();
         let folder = run.shown();
         if run.exists() {
-            traces.push(format!("the folder {folder}"));
+            traces.push(format!("the directory {folder}"));
         }
         for line in std::fs::read_to_string("/proc/mounts")?.lines() {
             if line.contains(&format!("{folder}/")) {

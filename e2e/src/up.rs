@@ -19,17 +19,17 @@ const UP_MAX: Duration = Duration::from_secs(180);
 /// Options of `up`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Options {
-    /// The run's name. Default: one that no other run has.
+    /// The run's name. Default: a unique name.
     #[arg(long)]
     pub name: Option<String>,
     /// Image archives to load into the node.
     #[arg(long = "image")]
     pub images: Vec<PathBuf>,
     /// Client URLs of the store behind the API server, such as Quorate's; they must be reachable
-    /// from inside the run's network. Default: an etcd of the run's own.
+    /// from inside the run's network. Default: a dedicated etcd.
     #[arg(long, default_value = "")]
     pub etcd_servers: String,
-    /// Three members of this `quorate` program are the store behind the API server.
+    /// Use three members of this `quorate` binary as the API server's store.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "etcd_servers")]
     pub store: Option<PathBuf>,
     #[command(flatten)]
@@ -62,7 +62,7 @@ impl Started {
         drop(self.holder.stdin.take());
         let status = self.holder.wait()?;
         if !status.success() {
-            bail!("the run did not end well: `cargo xtask kube down` tries again");
+            bail!("the run did not stop cleanly; retry with `cargo xtask kube down`");
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ fn prepare(run: &Run, options: &Options, bin: PathBuf) -> Result<()> {
         bin,
         topology: options.topology,
     })?;
-    std::fs::copy("/proc/self/exe", run.join("e2e")).context("cannot copy this program")?;
+    std::fs::copy("/proc/self/exe", run.join("e2e")).context("cannot copy this binary")?;
     Ok(())
 }
 
@@ -167,7 +167,7 @@ fn wait_ready(run: &Run, holder: &mut Child) -> Result<()> {
         if let Ok(text) = std::fs::read_to_string(run.join("failed")) {
             trouble = Some(text);
         } else if holder.try_wait().is_ok_and(|status| status.is_some()) {
-            trouble = Some("its holder ended".to_owned());
+            trouble = Some("its holder exited".to_owned());
         }
         trouble.is_some() || run.join("ready").exists()
     })?;

@@ -1,5 +1,5 @@
-//! The `Dockerfile` and `cargo xtask image` build the same image: compares the first with the
-//! constants of the second.
+//! Checks the `Dockerfile` against the constants of `cargo xtask image`, so that both build the
+//! same image.
 
 use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STATIC_FLAGS, USER};
 use quorate_support::shell;

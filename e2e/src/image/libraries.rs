@@ -1,4 +1,4 @@
-//! The program of the tests, which is linked dynamically, and the libraries that it loads.
+//! Finds the dynamically linked test binary and the libraries that it loads.
 
 use super::archive::File;
 use anyhow::{Context, Result, ensure};

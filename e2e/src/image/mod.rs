@@ -1,12 +1,11 @@
-//! `cargo xtask image`: the container image, built without a registry or a container runtime, with
-//! the same contents as the `Dockerfile` at the top of the repository.
+//! `cargo xtask image`: builds the container image without a registry or a container runtime. It
+//! has the same contents as the image from the repository's `Dockerfile`.
 //!
-//! The constants here are the contract of both: a test compares the `Dockerfile` with them. The
-//! binary is linked statically against glibc and the image has nothing else to load, so that it
-//! starts from an empty base. Two builds of one binary give identical bytes.
+//! A test compares the `Dockerfile` with the constants here. The binary is linked statically
+//! against glibc, so the image needs no base. Two builds of one binary produce identical bytes.
 //!
-//! For scenarios that are run many times there is an image that takes seconds: the program of the
-//! tests with the libraries that it loads (`--profile tests`). It is no image for users.
+//! `--profile tests` builds an image in seconds from the test binary and its libraries. It is meant
+//! for repeated scenario runs, not for users.
 
 pub mod archive;
 #[cfg(test)]
@@ -112,7 +111,7 @@ pub fn build(options: &Options) -> Result<PathBuf> {
         std::fs::read(&program).with_context(|| format!("cannot read {}", program.display()))?;
     if libraries.is_empty() && !is_static(&bytes) {
         bail!(
-            "{} asks for a dynamic loader, which the image does not have",
+            "{} needs a dynamic loader, which the image does not have",
             program.display()
         );
     }
@@ -197,7 +196,7 @@ fn host_target() -> Result<String> {
         .lines()
         .find_map(|line| line.strip_prefix("host: "))
         .map(str::to_owned)
-        .context("rustc names no host")
+        .context("rustc reported no host")
 }
 
 /// Returns where `build` writes the archive by default.

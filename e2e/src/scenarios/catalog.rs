@@ -29,7 +29,8 @@ pub enum Needs {
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "crd",
-        shows: "the API server accepts the CRD and offers the resource, its status and its scale",
+        shows: "the API server accepts the CRD and serves the resource with its status and scale \
+            subresources",
         needs: Needs::Node,
         run: manifests::crd,
     },
@@ -41,13 +42,13 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "cel",
-        shows: "every CEL rule accepts what it should and refuses, with its message, what it should",
+        shows: "every CEL rule accepts a valid object and rejects an invalid one with its message",
         needs: Needs::Node,
         run: cel::rules,
     },
     Scenario {
         name: "ends",
-        shows: "a second run beside this one, its holder killed, takes all of its processes along",
+        shows: "killing the holder of a second, concurrent run stops all of that run's processes",
         needs: Needs::Node,
         run: cleanup::killed_holder,
     },
@@ -59,7 +60,8 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "volumes",
-        shows: "the test cluster's volumes are writable without root, grow online, and go with their claim",
+        shows: "the test cluster's volumes are writable without root, grow online, and are \
+            deleted with their PVC",
         needs: Needs::Image,
         run: manifests::volumes,
     },
@@ -77,13 +79,14 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "harm",
-        shows: "pods, a claim, the leader's process are taken away, all is evicted; nothing is lost",
+        shows: "deleted pods, a deleted PVC, a killed leader and a full eviction lose no write",
         needs: Needs::Operator,
         run: life::harm,
     },
     Scenario {
         name: "changes",
-        shows: "an update ends with the leader, edits by hand are set back, a cluster sleeps and wakes",
+        shows: "an update restarts the leader last, manual edits are reverted, a cluster \
+            hibernates and wakes",
         needs: Needs::Operator,
         run: life::changes,
     },
@@ -95,37 +98,39 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "tls",
-        shows: "no port in the clear, strangers refused with a reason, certificates change under writes",
+        shows: "no port accepts plaintext, bad certificates are rejected, certificates rotate \
+            under writes",
         needs: Needs::Operator,
         run: tls::encrypted,
     },
     Scenario {
         name: "users",
-        shows: "the example with users lets each do what it declares, and follows spec and Secrets",
+        shows: "the example with users grants the declared permissions and follows spec changes",
         needs: Needs::Operator,
         run: users::declared,
     },
     Scenario {
         name: "plugin",
-        shows: "every verb of kubectl quorate works through TLS, and client Secrets follow the spec",
+        shows: "every kubectl quorate command works over TLS, and client Secrets follow the spec",
         needs: Needs::Operator,
         run: plugin::verbs,
     },
     Scenario {
         name: "recover",
-        shows: "two claims of three destroyed: said, never mended by itself, recovered on a word",
+        shows: "the loss of two of three PVCs is reported, and the quorum is recovered only on \
+            request",
         needs: Needs::Operator,
         run: recover::lost_quorum,
     },
     Scenario {
         name: "production",
-        shows: "the example for production becomes five members with everything on, and mends itself",
+        shows: "the production example becomes five members and repairs itself",
         needs: Needs::Operator,
         run: production::example,
     },
     Scenario {
         name: "retain",
-        shows: "volumes of a deleted cluster stay, and a new one takes them over by the command it prints",
+        shows: "a deleted cluster's volumes are retained, and the printed command adopts them",
         needs: Needs::Operator,
         run: leave::retain,
     },
@@ -143,7 +148,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "kills",
-        shows: "the operator killed at random moments comes to the same end states",
+        shows: "the operator converges to the same states when it is killed at random moments",
         needs: Needs::Operator,
         run: chaos::few_kills,
     },
@@ -153,19 +158,20 @@ pub const SCENARIOS: &[Scenario] = &[
 pub const LONG: &[Scenario] = &[
     Scenario {
         name: "tells",
-        shows: "kubectl alone says what is wrong and what to do, in six situations",
+        shows: "kubectl alone shows what is wrong and what to do, in six situations",
         needs: Needs::Operator,
         run: diagnostics::everything,
     },
     Scenario {
         name: "mishaps",
-        shows: "labels taken off, an object refused, all claims deleted: no member and no write is lost",
+        shows: "removed labels, a rejected object and the deletion of all PVCs lose no member \
+            and no write",
         needs: Needs::Operator,
         run: mishaps::by_hand,
     },
     Scenario {
         name: "blind",
-        shows: "an operator that may not read Secrets says that it sees nothing, and not that all is lost",
+        shows: "an operator that cannot read Secrets reports an unknown state, not a lost quorum",
         needs: Needs::Operator,
         run: mishaps::blind,
     },
@@ -177,25 +183,25 @@ pub const LONG: &[Scenario] = &[
     },
     Scenario {
         name: "two",
-        shows: "two operators at once, without a Lease, make one history and no ghost member",
+        shows: "two concurrent operators without a Lease create one cluster and no extra member",
         needs: Needs::Operator,
         run: chaos::two_operators,
     },
     Scenario {
         name: "hundred",
-        shows: "the operator killed at a hundred random moments comes to the same end states",
+        shows: "the operator converges to the same states when it is killed a hundred times",
         needs: Needs::Operator,
         run: chaos::many_kills,
     },
     Scenario {
         name: "fleet",
-        shows: "35 clusters at rest cost little, and one that is never ready delays no other",
+        shows: "35 idle clusters cost little, and one that is never ready delays no other",
         needs: Needs::Operator,
         run: fleet::at_rest,
     },
     Scenario {
         name: "full",
-        shows: "members on full volumes start, serve, and go on when the volumes grow; nothing is lost",
+        shows: "members on full volumes start, serve reads, and accept writes after expansion",
         needs: Needs::Operator,
         run: full::volumes,
     },
@@ -249,7 +255,7 @@ pub const LONG: &[Scenario] = &[
     },
     Scenario {
         name: "objects",
-        shows: "every object of a Kubernetes on Quorate is shown by a member as kubectl shows it",
+        shows: "a member displays every object of a Kubernetes on Quorate as kubectl does",
         needs: Needs::Node,
         run: |kube| store::on_quorate(kube, objects::are_shown_as_kubectl_does),
     },

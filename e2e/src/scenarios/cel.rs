@@ -52,7 +52,7 @@ pub fn rules(kube: &Kube) -> Result<()> {
         bail!("{}", wrong.join("\n  "));
     }
     println!(
-        "  {} rules, one object accepted and one refused each",
+        "  {} rules, each with one accepted and one rejected object",
         cases().count()
     );
     Ok(())
@@ -114,7 +114,7 @@ fn check_change(
     let args = ["create", "--namespace", namespace, "--filename=-"];
     let created = kube.try_kubectl(&args, &existing.to_string())?;
     if !created.status.success() {
-        bail!("the object before is refused: {}", text(&created.stderr));
+        bail!("the initial object was rejected: {}", text(&created.stderr));
     }
     if !before.status.is_empty() {
         let patch = format!("--patch={}", before.status);
@@ -171,12 +171,12 @@ fn refusal(output: &std::process::Output) -> Result<Option<String>> {
 
 fn judge(accepted: Option<String>, refused: Option<String>, message: &str) -> Result<()> {
     if let Some(refusal) = accepted {
-        bail!("refuses what it should accept: {refusal}");
+        bail!("rejects a valid object: {refusal}");
     }
     match refused {
-        None => bail!("accepts what it should refuse"),
+        None => bail!("accepts an invalid object"),
         Some(refusal) if !refusal.contains(message) => {
-            bail!("refuses for another reason: {refusal}")
+            bail!("rejects for another reason: {refusal}")
         }
         Some(_) => Ok(()),
     }
@@ -231,7 +231,7 @@ fn without_case(crd: &Value) -> Vec<String> {
     for case in cases() {
         if !rules.iter().any(|(at, message)| covers(case, at, message)) {
             wrong.push(format!(
-                "{} ({:?}): a case of a rule that is not there",
+                "{} ({:?}): this case has no rule",
                 shown(case.at),
                 case.message
             ));

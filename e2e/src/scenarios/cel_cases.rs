@@ -1,7 +1,7 @@
-//! One case per CEL rule of the CRD: an object, or a change of one, that the rule lets pass, and
-//! one that it refuses. `cel` runs them and fails when a rule has no case.
+//! One case per CEL rule of the CRD, with an object or update that the rule accepts and one that it
+//! rejects. `cel` runs them and fails if a rule has no case.
 //!
-//! All texts are JSON merge patches over the smallest valid object.
+//! All cases are JSON merge patches on the smallest valid object.
 
 /// What a rule is about.
 pub struct Case {
@@ -56,8 +56,8 @@ const fn spec(object: &'static str) -> Before {
     Before { object, status: "" }
 }
 
-const SECRET: &str = "missing reference: secretName";
-const ISSUER: &str = "missing reference: issuerRef";
+const SECRET: &str = "secretName is required";
+const ISSUER: &str = "issuerRef is required";
 const USED: &str = "secretName and caSecretName need mode Secret or CertManager";
 const UNAVAILABLE: &str = "not available in this version";
 
@@ -90,14 +90,14 @@ pub const CASES: &[Case] = &[
     ),
     change(
         "",
-        "size is frozen while hibernating",
+        "spec.replicas cannot be changed while",
         spec(r#"{"spec":{"replicas":3,"hibernate":true}}"#),
         r#"{"spec":{"hibernate":false}}"#,
         r#"{"spec":{"replicas":5}}"#,
     ),
     change(
         "",
-        "a scale is in flight",
+        "scaling is in progress",
         Before {
             object: r#"{"spec":{"replicas":5}}"#,
             status: r#"{"status":{"operation":{"type":"ScaleUp","fromReplicas":3,"toReplicas":5}}}"#,
@@ -107,7 +107,7 @@ pub const CASES: &[Case] = &[
     ),
     change(
         "",
-        "one minor at a time",
+        "spec.version must be the feature version",
         Before {
             object: r#"{"spec":{"version":"1.2.3"}}"#,
             status: r#"{"status":{"version":{"feature":"1.2"}}}"#,
@@ -134,7 +134,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.bootstrap",
-        "exactly one of new, adopt",
+        "set exactly one of new, adopt",
         r#"{"spec":{"bootstrap":{"adopt":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef"}}}}"#,
         r#"{"spec":{"bootstrap":{"new":{},"adopt":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef"}}}}"#,
     ),
@@ -153,7 +153,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.storage.size",
-        "not a size of at least 64Mi",
+        "must be a size of at least 64Mi",
         r#"{"spec":{"storage":{"size":"64Mi"}}}"#,
         r#"{"spec":{"storage":{"size":"63Mi"}}}"#,
     ),
@@ -216,7 +216,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.auth",
-        "missing reference: rootSecretName",
+        "rootSecretName is required",
         r#"{"spec":{"auth":{"enabled":true,"rootSecretName":"s"}}}"#,
         r#"{"spec":{"auth":{"enabled":true}}}"#,
     ),
@@ -240,7 +240,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.extraVolumes",
-        "is no plain path outside of /var/lib/quorate and /etc/quorate; mount it elsewhere",
+        "must be a normalized path outside /var/lib/quorate and /etc/quorate",
         r#"{"spec":{"extraVolumes":[{"volume":{"name":"a","emptyDir":{}},"mountPath":"/var/lib/a"}]}}"#,
         r#"{"spec":{"extraVolumes":[{"volume":{"name":"a","emptyDir":{}},"mountPath":"/var/lib/quorate/data"}]}}"#,
     ),
@@ -252,13 +252,13 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.podMetadata.labels",
-        "a value of a label has at most 63",
+        "a label value must have at most 63",
         r#"{"spec":{"podMetadata":{"labels":{"team":"a.b-c_1"}}}}"#,
         r#"{"spec":{"podMetadata":{"labels":{"team":"a b"}}}}"#,
     ),
     new(
         "spec.scheduling.nodeSelector",
-        "a value of a label has at most 63",
+        "a label value must have at most 63",
         r#"{"spec":{"scheduling":{"nodeSelector":{"disk":"ssd"}}}}"#,
         r#"{"spec":{"scheduling":{"nodeSelector":{"disk":"-ssd"}}}}"#,
     ),
@@ -270,7 +270,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.resources",
-        "a request is more than its limit",
+        "a request exceeds its limit",
         r#"{"spec":{"resources":{"requests":{"memory":"1Gi"},"limits":{"memory":"1Gi"}}}}"#,
         r#"{"spec":{"resources":{"requests":{"memory":"2Gi"},"limits":{"memory":"1Gi"}}}}"#,
     ),
@@ -282,7 +282,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.config",
-        "set by the operator",
+        "contains a flag that is set by the operator",
         r#"{"spec":{"config":{"heartbeat-interval":"200"}}}"#,
         r#"{"spec":{"config":{"data-dir":"/tmp"}}}"#,
     ),

@@ -1,5 +1,5 @@
-//! The life of a cluster while its operator is killed again and again, and while two operators work
-//! on it at once: the same end states, one history, no member that nobody asked for.
+//! Runs a cluster's lifecycle while its operator is killed repeatedly, and with two concurrent
+//! operators. It must reach the same states, bootstrap once, and gain no extra member.
 
 use super::cluster::plain;
 use super::life::{self, QUICK};
@@ -54,7 +54,7 @@ fn under_kills(kube: &Kube, namespace: &str, kills: usize) -> Result<()> {
             seconds_since(start)
         );
         ensure!(done >= kills, "only {done} kills");
-        load.step("and then in peace", 3, Allowed::NONE_DOWN, |_| Ok(()))?;
+        load.step("without further kills", 3, Allowed::NONE_DOWN, |_| Ok(()))?;
         load.clear()
     })
 }
@@ -65,7 +65,7 @@ pub fn two_operators(kube: &Kube) -> Result<()> {
         let load = UnderLoad::create(kube, "two", &plain("two", 3, QUICK), 3)?;
         life::scale_all(&load)?;
         load.step("change a resource", 3, Allowed::ONE_DOWN, life::update)?;
-        load.step("delete claim and pod 1", 3, Allowed::ONE_DOWN, |cluster| {
+        load.step("delete PVC and pod 1", 3, Allowed::ONE_DOWN, |cluster| {
             life::delete_with_claim(cluster, 1)
         })?;
         load.clear()

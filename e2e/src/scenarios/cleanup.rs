@@ -1,4 +1,4 @@
-//! Runs side by side, and the worst way to end one.
+//! Checks that runs can coexist, and that killing the holder of one leaves nothing behind.
 
 use super::Kube;
 use crate::traces::{Before, processes_of};
@@ -17,7 +17,10 @@ pub fn killed_holder(kube: &Kube) -> Result<()> {
     let ours = kube.kubectl(&node)?;
     let before = Before::look();
     let second = up::start(&up::Options::default())?;
-    ensure!(second.kube.kubectl(&node)? != ours, "both runs are one");
+    ensure!(
+        second.kube.kubectl(&node)? != ours,
+        "both runs are the same run"
+    );
     second.kube.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: idle}\nspec:\n  containers:\n  \
          - {name: idle, image: 'localhost/pause:1', imagePullPolicy: Never}\n",
@@ -34,6 +37,6 @@ pub fn killed_holder(kube: &Kube) -> Result<()> {
     )?;
     down::end(&run)?;
     before.compare(&run)?;
-    ensure!(kube.kubectl(&node)? == ours, "the first run is another one");
+    ensure!(kube.kubectl(&node)? == ours, "the first run has changed");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! One KvCluster under test: how it is made and changed, when it has converged, and what went down
-//! on the way.
+//! A KvCluster under test: creates and changes it, waits for convergence, and records which members
+//! went down.
 
 use super::Kube;
 use super::chart::{create_namespace, operator_log};
@@ -202,7 +202,7 @@ impl Cluster {
         let generation = "--output=jsonpath={.metadata.generation}";
         let generation = self.kubectl(&[&args[..], &[generation]].concat())?;
         let generation: i64 = generation.trim().parse().context("no generation")?;
-        self.wait("the change of the spec is seen", CONVERGED_MAX, |object| {
+        self.wait("the spec change is observed", CONVERGED_MAX, |object| {
             object["metadata"]["generation"].as_i64() >= Some(generation)
         })
     }
@@ -281,7 +281,7 @@ impl Cluster {
 
     /// Waits until other pods have the names of these.
     pub fn wait_replaced(&self, before: &BTreeMap<String, Pod>) -> Result<()> {
-        self.wait_pods("the pods are others", CONVERGED_MAX, |pods| {
+        self.wait_pods("the pods are replaced", CONVERGED_MAX, |pods| {
             let mut old = before.iter();
             old.all(|(name, old)| pods.get(name).is_some_and(|pod| pod.uid != old.uid))
         })

@@ -1,5 +1,5 @@
-//! What a newcomer reads when something is wrong: `kubectl get`, `kubectl describe` and no log. In
-//! each situation both must name what happens and what to do, and the columns must not soothe.
+//! Checks that `kubectl get` and `kubectl describe` explain a problem and its remedy without the
+//! logs. The columns must not look healthy when the cluster is not.
 
 use super::Kube;
 use super::cluster::{Cluster, condition, plain};
@@ -76,9 +76,9 @@ fn lost_quorum(kube: &Kube) -> Result<()> {
         phase: "QuorumLost",
         quorum: "False",
         describe: &[
-            "1 of 3 voters can take part and 2 are needed",
-            "(lost-0): it runs and has its data",
-            "(lost-1): it cannot be started: no node takes it",
+            "1 of 3 voters can participate and 2 are needed",
+            "(lost-0): it is running and has its data",
+            "(lost-1): it cannot be started: it cannot be scheduled",
             "Nothing is changed automatically",
         ],
         event: "QuorumLost",
@@ -89,7 +89,7 @@ fn lost_quorum(kube: &Kube) -> Result<()> {
     let got = cluster.quorate(&cluster.pod(0), &["get", "a"])?;
     ensure!(
         got.lines().any(|line| line == "b") && cluster.object()["status"]["clusterUUID"] == uuid,
-        "the cluster came back as another: {got:?}"
+        "the cluster came back with different data: {got:?}"
     );
     cluster.clear()
 }
@@ -107,7 +107,7 @@ fn stuck_learner(kube: &Kube) -> Result<()> {
         quorum: "True",
         describe: &[
             "did not catch up before its deadline",
-            "Look at the events and the log of its pod",
+            "Check the events and the log of its pod",
         ],
         event: "LearnerStuck",
     };
@@ -144,8 +144,8 @@ fn paused(kube: &Kube) -> Result<()> {
         phase: "Paused",
         quorum: "True",
         describe: &[
-            "Nothing is done while spec.paused is true. Set it to false",
-            "Worth knowing: spec.tls.peer.mode: traffic is not encrypted",
+            "Reconciliation is paused while spec.paused is true. Set it to false",
+            "Warnings: spec.tls.peer.mode: traffic is not encrypted",
         ],
         event: "Paused",
     };
@@ -166,7 +166,7 @@ pub fn everything(kube: &Kube) -> Result<()> {
 /// Waits until the condition is there, then reads what a person would.
 fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
     let [type_, status, reason] = expected.condition;
-    let what = format!("{} says {type_}={status} {reason}", cluster.name());
+    let what = format!("{} reports {type_}={status} {reason}", cluster.name());
     cluster.wait(&what, SAID_MAX, |object| {
         let found = condition(object, type_);
         found["status"] == status
@@ -187,7 +187,7 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
     for part in expected.describe {
         ensure!(
             describe.contains(part),
-            "kubectl describe does not say {part:?}:\n{describe}"
+            "kubectl describe does not show {part:?}:\n{describe}"
         );
     }
     let screen = Plugin::new(cluster)?.says("status", reason == "Paused", reason)?;
@@ -199,7 +199,7 @@ fn says(cluster: &Cluster, expected: &Expected) -> Result<()> {
         rows <= 22
             && screen.contains("\nDo: ")
             && screen.contains("recover-quorum") == reason.contains("Quorum"),
-        "kubectl quorate status says:\n{screen}"
+        "kubectl quorate status printed:\n{screen}"
     );
     print!("{screen}");
     let shown: Vec<String> = columns

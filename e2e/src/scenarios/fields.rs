@@ -1,4 +1,4 @@
-//! The fields that fit a cluster to its platform, routine steps, and a cluster without memory.
+//! Tests the platform integration fields, routine operations, and a cluster that is out of memory.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};

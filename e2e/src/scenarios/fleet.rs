@@ -1,4 +1,4 @@
-//! Many clusters at once: none waits for another, and at rest they cost next to nothing.
+//! Runs many clusters concurrently. None may delay another, and idle clusters must cost little.
 
 use super::cluster::{self, Cluster, plain};
 use super::{Kube, chart, now, seconds_since, victims};
@@ -139,7 +139,10 @@ fn measure(kube: &Kube) -> Result<()> {
         if !written.is_empty() && now() < deadline {
             continue;
         }
-        ensure!(written.is_empty(), "there are writes at rest: {written:?}");
+        ensure!(
+            written.is_empty(),
+            "the operator wrote while idle: {written:?}"
+        );
         ensure!(
             resident < RESIDENT_MIB_MAX,
             "the operator has {resident} MiB"

@@ -1,7 +1,8 @@
-//! Objects of Kubernetes as they change: one `kubectl get --watch` for as long as the value lives.
+//! Follows Kubernetes objects with one `kubectl get --watch`, which runs until the value is
+//! dropped.
 //!
-//! For waiting without asking again and again, and for seeing states that last milliseconds. The
-//! stream may lag behind; whoever waits here waits for a state, never for the absence of one.
+//! This avoids polling and reveals states that last only milliseconds. The stream can lag, so
+//! callers must wait for a state and never for its absence.
 
 use super::Kube;
 use anyhow::{Context, Result, bail};

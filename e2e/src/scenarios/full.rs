@@ -1,5 +1,5 @@
-//! Volumes that are full to the last byte: members refuse writes and nothing else, start all the
-//! same, and go on when the volumes grow.
+//! Fills the volumes completely. Members must reject only writes, still start, and accept writes
+//! again once the volumes grow.
 
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
 use super::follow::text;
@@ -27,7 +27,7 @@ pub fn volumes(kube: &Kube) -> Result<()> {
     cluster.wait_converged(3)?;
     let address = cluster.client_address()?;
     let kept = in_network(kube, move || Client::new(address).fill())?;
-    println!("  {kept} writes of {VALUE_BYTES} bytes were acknowledged before one was refused");
+    println!("  {kept} writes of {VALUE_BYTES} bytes were acknowledged before one was rejected");
     fill_with_files(kube, &cluster)?;
     let before = cluster.pods();
     cluster.kubectl(&["delete", "pod", "--all", "--wait=false"])?;
@@ -42,7 +42,7 @@ pub fn volumes(kube: &Kube) -> Result<()> {
     )?;
     in_network(kube, move || Client::new(address).verify(kept))?;
     let none = in_network(kube, move || Client::new(address).fill())?;
-    ensure!(none == 0, "{none} writes were taken on a full disk");
+    ensure!(none == 0, "{none} writes were accepted on a full disk");
     life::grow(&cluster, "256Mi")?;
     in_network(kube, move || {
         let mut client = Client::new(address);
@@ -50,7 +50,9 @@ pub fn volumes(kube: &Kube) -> Result<()> {
         client.verify(kept + 1)
     })?;
     cluster.wait_converged(3)?;
-    println!("  all were there on the full volumes, and one more after they had grown");
+    println!(
+        "  all were readable on the full volumes, and another write succeeded after they grew"
+    );
     cluster.clear()
 }
 
@@ -126,7 +128,7 @@ impl Client {
                 return Ok(number);
             }
         }
-        bail!("the volumes never end")
+        bail!("the volumes never fill up")
     }
 
     fn put_until_taken(&mut self, number: usize) -> Result<()> {

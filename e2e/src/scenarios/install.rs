@@ -31,7 +31,7 @@ pub fn first_cluster(kube: &Kube) -> Result<()> {
         let got = cluster.quorate(&cluster.pod(slot), &["get", "a"])?;
         ensure!(
             got.lines().any(|line| line == "b"),
-            "slot {slot} has {got:?}"
+            "ordinal {slot} has {got:?}"
         );
     }
     // What the README tells people to wait for.

@@ -1,4 +1,4 @@
-//! How a cluster goes: what stays when its volumes are retained, and that nothing stays otherwise.
+//! Deletes a cluster, and checks that retained volumes stay and that nothing remains otherwise.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, plain};
@@ -27,7 +27,7 @@ pub fn retain(kube: &Kube) -> Result<()> {
     cluster.quorate(&cluster.pod(0), &["put", "a", "b"])?;
     delete(&cluster)?;
     let claims = claims(&cluster)?;
-    ensure!(claims.len() == 3, "claims that stayed: {claims:?}");
+    ensure!(claims.len() == 3, "retained PVCs: {claims:?}");
     let files = files(kube, &cluster)?;
     drop(cluster);
 
@@ -37,34 +37,37 @@ pub fn retain(kube: &Kube) -> Result<()> {
         (ready["reason"] == "AdoptionRequired").then(|| text(&ready["message"]))
     };
     again.wait(
-        "it is refused for the volumes that are there",
+        "the new cluster is blocked by the existing volumes",
         GONE_MAX,
         |object| refused(object).is_some(),
     )?;
     ensure!(
         self::claims(&again)? == claims && self::files(kube, &again)? == files,
-        "the volumes of the deleted cluster were touched"
+        "the volumes of the deleted cluster were modified"
     );
-    let message = refused(&again.object()).context("the condition is there")?;
+    let message = refused(&again.object()).context("the condition exists")?;
     adopt(kube, &message)?;
     again.wait_converged(3)?;
-    ensure!(self::claims(&again)? == claims, "it has other claims now");
+    ensure!(
+        self::claims(&again)? == claims,
+        "the cluster has different PVCs now"
+    );
     let got = again.quorate(&again.pod(2), &["get", "a"])?;
     ensure!(
         got.lines().any(|line| line == "b"),
-        "the data is gone: {got:?}"
+        "the data is lost: {got:?}"
     );
     delete(&again)?;
-    ensure!(self::claims(&again)? == claims, "the claims went after all");
+    ensure!(self::claims(&again)? == claims, "the PVCs were deleted");
     again.kubectl(&["delete", "pvc", "--all"])?;
-    println!("  3 claims and {} files stayed as they were", files.len());
+    println!("  3 PVCs and {} files are unchanged", files.len());
     kube.kubectl(&["delete", "namespace", "retain", "--wait=false"])
         .map(drop)
 }
 
 /// Gives the command of the condition to a shell, as a person would.
 fn adopt(kube: &Kube, message: &str) -> Result<()> {
-    let command = message.split_once("To take the data over: ");
+    let command = message.split_once("To adopt the data: ");
     let command = command.and_then(|(_, rest)| rest.split_once(". To start empty"));
     let (command, _) = command.with_context(|| format!("no command in {message:?}"))?;
     let output = kube.command("sh").args(["-c", command]).output()?;
@@ -86,7 +89,7 @@ pub fn delete_all(kube: &Kube) -> Result<()> {
         left.is_empty()
     })
     .with_context(|| format!("left behind: {left:?}"))?;
-    println!("  {} objects were there, none is left", there.len());
+    println!("  all {} objects were deleted", there.len());
     kube.kubectl(&["delete", "namespace", "leave", "--wait=false"])
         .map(drop)
 }

@@ -1,4 +1,4 @@
-//! What happens to a cluster in its life, under a writer: wanted changes, and harm.
+//! Applies planned changes and failures to a cluster under a write load.
 
 use super::cluster::{CONVERGED_MAX, Cluster, Pod, condition, plain};
 use super::follow::text;
@@ -47,7 +47,7 @@ pub fn harm_all(kube: &Kube, load: &UnderLoad) -> Result<()> {
             delete_pod(cluster, &cluster.pod(slot))
         })?;
     }
-    load.step("delete claim and pod 1", 3, Allowed::ONE_DOWN, |cluster| {
+    load.step("delete PVC and pod 1", 3, Allowed::ONE_DOWN, |cluster| {
         delete_with_claim(cluster, 1)
     })?;
     load.step(
@@ -82,9 +82,11 @@ pub fn changes_all(load: &UnderLoad) -> Result<()> {
     load.step("hibernate and wake", 3, Allowed::OUTAGE, |cluster| {
         cluster.patch(r#"{"spec":{"hibernate":true}}"#)?;
         cluster.wait_pods("all pods are gone", POD_MAX, |pods| pods.is_empty())?;
-        cluster.wait("it says that it sleeps", POD_MAX, |object| {
-            condition(object, "Ready")["reason"] == "Hibernated"
-        })?;
+        cluster.wait(
+            "the cluster reports that it is hibernated",
+            POD_MAX,
+            |object| condition(object, "Ready")["reason"] == "Hibernated",
+        )?;
         cluster.patch(r#"{"spec":{"hibernate":false}}"#)
     })?;
     load.step("StatefulSet to 0 by hand", 3, Allowed::OUTAGE, |cluster| {
@@ -122,7 +124,7 @@ fn settings(cluster: &Cluster) -> Result<()> {
     let after = cluster.pods();
     ensure!(
         lives(&before) == lives(&after),
-        "a pod ended for settings that change while it runs"
+        "a pod restarted for settings that need no restart"
     );
     Ok(())
 }
@@ -144,7 +146,7 @@ pub fn delete_with_claim(cluster: &Cluster, slot: usize) -> Result<()> {
     let before = row(cluster);
     cluster.kubectl(&["delete", "pvc", &claim, "--wait=false"])?;
     cluster.kubectl(&["delete", "pod", &pod, "--wait=false"])?;
-    let what = format!("slot {slot} has another member on another claim");
+    let what = format!("ordinal {slot} has a new member on a new PVC");
     cluster.wait(&what, CONVERGED_MAX, |object| {
         let now = &object["status"]["members"][slot];
         now["role"] == "Voter"
@@ -188,7 +190,10 @@ fn drain(cluster: &Cluster) -> Result<()> {
         Ok(left.is_empty())
     })
     .map_err(|error| error.context(cluster.evidence()))?;
-    ensure!(refused > 0, "the budget let all pods go at once");
+    ensure!(
+        refused > 0,
+        "the disruption budget allowed all pods to be evicted together"
+    );
     cluster.wait_replaced(&before)
 }
 
@@ -205,7 +210,7 @@ pub fn update(cluster: &Cluster) -> Result<()> {
     cluster.wait_replaced(&before)?;
     let (_, order) = cluster.went_down();
     if order.last() != Some(&leader) {
-        bail!("{leader} led and was not the last that went down: {order:?}");
+        bail!("{leader} was the leader but did not restart last: {order:?}");
     }
     Ok(())
 }
@@ -247,7 +252,7 @@ fn edit_template(cluster: &Cluster) -> Result<()> {
     let edit = r#"[{"op":"replace","path":"/spec/template/spec/terminationGracePeriodSeconds","value":7}]"#;
     let edit = format!("--patch={edit}");
     cluster.kubectl(&["patch", "statefulset", cluster.name(), "--type=json", &edit])?;
-    wait::until("the template is what it was", POD_MAX, || {
+    wait::until("the template is restored", POD_MAX, || {
         template(cluster).is_ok_and(|now| now == before)
     })
     .map_err(|error| error.context(cluster.evidence()))?;

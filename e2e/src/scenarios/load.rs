@@ -1,4 +1,5 @@
-//! A cluster under a writer: one thing is done to it, it converges, and the figures are checked.
+//! Applies one action to a cluster under a write load, waits for convergence, and checks the
+//! measurements.
 
 use super::cluster::Cluster;
 use super::writer::Writer;
@@ -108,8 +109,8 @@ impl UnderLoad {
         if let Some(gap_max) = allowed.gap_max.filter(|_| gaps_judged()) {
             ensure!(
                 figures.gap <= gap_max,
-                "no write was acknowledged for {:?}, longer than {gap_max:?}, until {:.1} s after \
-                 the step began {seconds:.1} s before its end\n{}",
+                "no write was acknowledged for {:?} (limit {gap_max:?}), until {:.1} s into a \
+                 step of {seconds:.1} s\n{}",
                 figures.gap,
                 figures.gap_end.as_secs_f64(),
                 self.cluster.evidence()
@@ -131,12 +132,12 @@ impl UnderLoad {
         // The first line names the columns.
         ensure!(
             members.lines().count() == replicas + 1,
-            "the membership has others than {replicas} members:\n{members}"
+            "the membership does not have exactly {replicas} members:\n{members}"
         );
         let now = identity(&self.cluster);
         ensure!(
             now == self.cluster_id,
-            "the cluster was {} and is {now}: founded a second time",
+            "the cluster was bootstrapped again: its UUID changed from {} to {now}",
             self.cluster_id
         );
         Ok(())

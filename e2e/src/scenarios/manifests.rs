@@ -1,5 +1,5 @@
-//! What users apply is accepted by a real API server, and the image and the volumes that everything
-//! else stands on work.
+//! Checks that a real API server accepts the published manifests, and that the image and volumes
+//! that the other scenarios depend on work.
 
 use super::{Kube, in_namespace};
 use crate::image as image_of_this_tree;
@@ -173,14 +173,14 @@ pub fn volumes(kube: &Kube) -> Result<()> {
         let get = ["get", "--namespace", namespace, "pvc", "data"];
         let volume = kube.json(&get)?["spec"]["volumeName"]
             .as_str()
-            .context("the claim names no volume")?
+            .context("the PVC names no volume")?
             .to_owned();
         let folder = kube.run().join("volumes").join(&volume);
         ensure!(folder.exists(), "{} is missing", folder.display());
 
         let grow = r#"--patch={"spec":{"resources":{"requests":{"storage":"2Gi"}}}}"#;
         kube.kubectl(&["patch", "--namespace", namespace, "pvc", "data", grow])?;
-        wait::until("the claim has grown", SOON, || {
+        wait::until("the PVC has grown", SOON, || {
             kube.json(&get)
                 .is_ok_and(|claim| claim["status"]["capacity"]["storage"] == "2Gi")
         })?;

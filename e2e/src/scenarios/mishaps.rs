@@ -1,5 +1,5 @@
-//! What people do to a cluster by hand, what Kubernetes refuses, what an operator may not see: none
-//! of it may cost a member that is well, a write, or the truth about the cluster.
+//! Tests manual interference, objects that Kubernetes rejects, and missing operator permissions.
+//! None may remove a healthy member, lose a write, or make the status wrong.
 
 use super::Kube;
 use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
@@ -23,9 +23,9 @@ const ROLE: &str = "quorate-operator";
 pub fn by_hand(kube: &Kube) -> Result<()> {
     let load = UnderLoad::create(kube, "mishaps", &plain("mishaps", 3, ""), 3)?;
     load.cluster.expect_warnings()?;
-    load.step("take labels off", 3, Allowed::ONE_DOWN, unlabel)?;
-    load.step("refuse an object", 3, Allowed::ONE_DOWN, refuse)?;
-    load.step("delete all claims", 3, Allowed::ONE_DOWN, delete_claims)?;
+    load.step("remove labels", 3, Allowed::ONE_DOWN, unlabel)?;
+    load.step("reject an object", 3, Allowed::ONE_DOWN, refuse)?;
+    load.step("delete all PVCs", 3, Allowed::ONE_DOWN, delete_claims)?;
     load.clear()
 }
 
@@ -55,7 +55,7 @@ fn unlabel(cluster: &Cluster) -> Result<()> {
     let after = members(&cluster.object());
     ensure!(
         after == before,
-        "members were expelled: {before:?}, {after:?}"
+        "members were removed: {before:?}, {after:?}"
     );
     Ok(())
 }
@@ -64,9 +64,11 @@ fn unlabel(cluster: &Cluster) -> Result<()> {
 fn refuse(cluster: &Cluster) -> Result<()> {
     cluster.apply(QUOTA)?;
     cluster.kubectl(&["delete", "networkpolicy", "--all"])?;
-    cluster.wait("it says that a step fails", CONVERGED_MAX, |object| {
-        condition(object, "Ready")["reason"] == "StepFailed"
-    })?;
+    cluster.wait(
+        "the status reports a failed step",
+        CONVERGED_MAX,
+        |object| condition(object, "Ready")["reason"] == "StepFailed",
+    )?;
     delete_with_claim(cluster, 1)?;
     cluster
         .kubectl(&["delete", "resourcequota", "none"])
@@ -77,7 +79,7 @@ fn refuse(cluster: &Cluster) -> Result<()> {
 fn delete_claims(cluster: &Cluster) -> Result<()> {
     let before = members(&cluster.object());
     cluster.kubectl(&["delete", "pvc", "--all", "--wait=false"])?;
-    cluster.wait("every member has another claim", CONVERGED_MAX, |object| {
+    cluster.wait("every member has a new PVC", CONVERGED_MAX, |object| {
         let now = members(object);
         let is_new = |(ordinal, (_, claim)): (&String, &(String, String))| {
             let old = before.get(ordinal).map(|(_, claim)| claim);
@@ -100,20 +102,27 @@ pub fn blind(kube: &Kube) -> Result<()> {
     };
     let all = rules.as_array().into_iter().flatten();
     let less: Vec<&Value> = all.filter(|rule| !reads_secrets(rule)).collect();
-    ensure!(json!(less) != rules, "{ROLE} reads no Secrets anyway");
+    ensure!(
+        json!(less) != rules,
+        "{ROLE} already has no permission to read Secrets"
+    );
     let set = |rules: &Value| {
         let patch = json!([{"op": "replace", "path": "/rules", "value": rules}]);
         let patch = format!("--patch={patch}");
         kube.kubectl(&["patch", "clusterrole", ROLE, "--type=json", &patch])
     };
     set(&json!(less))?;
-    let seen = cluster.wait("it says that it sees nothing", CONVERGED_MAX, |object| {
-        let status = &object["status"];
-        status["phase"] == "Unknown"
-            && status["ready"] == "3/3"
-            && has(object, "Ready", "Unknown")
-            && has(object, "QuorumHealthy", "Unknown")
-    });
+    let seen = cluster.wait(
+        "the status reports an unknown state",
+        CONVERGED_MAX,
+        |object| {
+            let status = &object["status"];
+            status["phase"] == "Unknown"
+                && status["ready"] == "3/3"
+                && has(object, "Ready", "Unknown")
+                && has(object, "QuorumHealthy", "Unknown")
+        },
+    );
     set(&rules)?;
     seen?;
     cluster.wait_converged(3)?;

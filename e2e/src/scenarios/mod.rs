@@ -1,5 +1,7 @@
-//! `cargo xtask kube test`: a run of its own, the image of this tree, and scenarios by name, one
-//! file per subject. Each prints how long it took; the run is gone afterwards, whatever happened.
+//! `cargo xtask kube test`: starts a run, loads the image of this tree, and runs scenarios by name.
+//!
+//! Each subject has one file, and each scenario prints its duration. The run is always removed
+//! afterward.
 
 mod catalog;
 mod cel;
@@ -57,16 +59,16 @@ pub struct Options {
     /// Only scenarios whose name contains this, or one of these, as in `crd,install`.
     #[arg(default_value = "")]
     only: String,
-    /// Use this run, as it is, instead of starting one; it stays.
+    /// Use this existing run instead of starting one, and leave it running.
     #[arg(long)]
     on: Option<String>,
-    /// How the image's program is compiled.
+    /// The build profile of the image's binary.
     #[arg(long, value_enum, default_value_t = image::Profile::Release)]
     profile: image::Profile,
-    /// Also those that take long.
+    /// Also run the long scenarios.
     #[arg(long)]
     long: bool,
-    /// Three members of this `quorate` program are the store behind the API server.
+    /// Use three members of this `quorate` binary as the API server's store.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "on")]
     store: Option<std::path::PathBuf>,
     /// Run the scenarios that CI runs for this rotation number.
@@ -97,7 +99,10 @@ pub fn test(options: &Options) -> Result<()> {
     }
     let has_cluster = options.kubeconfig.is_some() || options.on.is_some();
     if has_cluster && options.topology != Topology::default() {
-        bail!("--on and --kubeconfig use a cluster as it is; leave out the options that shape one");
+        bail!(
+            "--on and --kubeconfig use an existing cluster; omit the options that configure a \
+            new one"
+        );
     }
     if let Some(kubeconfig) = &options.kubeconfig {
         return test_external(&Kube::external(kubeconfig)?, &chosen);
@@ -194,7 +199,7 @@ fn run_all(kube: &Kube, chosen: &[&Scenario]) -> Result<()> {
             Ok(()) => println!("{:<10} ok      {seconds:6.1} s", scenario.name),
             Err(error) => {
                 println!("{:<10} FAILED  {seconds:6.1} s", scenario.name);
-                eprintln!("  it shows: {}\n  {error:#}", scenario.shows);
+                eprintln!("  expected: {}\n  {error:#}", scenario.shows);
                 failed.push(scenario.name);
             }
         }

@@ -1,4 +1,4 @@
-//! What a member makes of the objects that Kubernetes has stored in it is what kubectl shows.
+//! Checks that a member displays stored Kubernetes objects as kubectl does.
 
 use super::Kube;
 use super::follow::text;

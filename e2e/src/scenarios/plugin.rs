@@ -57,7 +57,7 @@ impl<'a> Plugin<'a> {
         let words = Vec::from_iter(said.split_whitespace()).join(" ");
         ensure!(
             output.status.success() == succeeds && words.contains(part),
-            "`kubectl quorate {line}`, {}, does not say {part:?}:\n{said}",
+            "`kubectl quorate {line}`, {}, did not print {part:?}:\n{said}",
             output.status
         );
         Ok(said)

@@ -1,8 +1,9 @@
-//! `deploy/examples/production.yaml` as it is: five members with everything on, also encryption.
+//! Runs `deploy/examples/production.yaml`: five members with TLS.
 //!
-//! Only what this machine does not have is made to fit: the example's processors and memory. Its
-//! StorageClass and a zone for the node are made here. Must not know: how certificates change;
-//! `tls` does that.
+//! Only the CPU and memory requests are lowered to fit this machine. The scenario creates the
+//! example's StorageClass and gives the node a zone.
+//!
+//! Must not know: how certificates rotate, which `tls` covers.
 
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::life::delete_with_claim;
@@ -65,7 +66,7 @@ fn manifest() -> Result<String> {
     for (from, to) in FITTED {
         ensure!(
             text.contains(from),
-            "the example does not say {from:?} any more"
+            "the example no longer contains {from:?}"
         );
         text = text.replace(from, to);
     }

@@ -1,4 +1,4 @@
-//! A quorum is lost for good, and one survivor becomes the cluster again, on a human's word.
+//! Loses a quorum permanently, and recovers the cluster from one survivor on request.
 
 use super::cluster::{Cluster, condition, has, plain};
 use super::follow::text;
@@ -103,11 +103,11 @@ fn destroy(cluster: &Cluster, slots: &[usize]) -> Result<()> {
 /// Waits until the lost quorum is said with what is known of each voter; returns the words.
 fn evidence(cluster: &Cluster) -> Result<String> {
     let words = |object: &Value| text(&condition(object, "QuorumHealthy")["message"]);
-    cluster.wait("the lost quorum is said", STEP_MAX, |object| {
+    cluster.wait("the lost quorum is reported", STEP_MAX, |object| {
         let said = words(object);
         has(object, "QuorumHealthy", "False")
             && said.matches("its data directory is empty").count() == 2
-            && said.contains("it runs and has its data")
+            && said.contains("it is running and has its data")
     })?;
     let said = words(&cluster.object());
     println!("  said: {said}");
@@ -129,7 +129,7 @@ fn nothing_happens(cluster: &Cluster) -> Result<()> {
         let status = &object["status"];
         ensure!(
             status["epoch"] == 1 && status["recovery"].is_null() && intended(status) == before,
-            "something was done by itself: {status}"
+            "the operator acted without a request: {status}"
         );
         poll();
     }
@@ -159,7 +159,7 @@ impl OldDirectory {
         let claim = format!("data-{}", cluster.pod(self.slot));
         let claim = cluster.json(&["get", "pvc", &claim])?;
         let volume = text(&claim["spec"]["volumeName"]);
-        ensure!(!volume.is_empty(), "the claim has no volume");
+        ensure!(!volume.is_empty(), "the PVC has no volume");
         Ok(self.kube.run().join("volumes").join(volume).join("data"))
     }
 
@@ -182,11 +182,11 @@ impl OldDirectory {
             bail!("a fenced member served a read: {answer}");
         }
         cluster.quorate(&cluster.pod(SURVIVOR), &["put", "meanwhile", "served"])?;
-        std::fs::remove_dir_all(&place).context("cannot take the old data away")?;
+        std::fs::remove_dir_all(&place).context("cannot remove the old data")?;
         std::fs::rename(&aside, &place).context("cannot put the data back")?;
         delete_pod(cluster, &pod)?;
         cluster.wait_converged(3)?;
-        println!("  a directory of epoch 1 stayed out, and the cluster served");
+        println!("  a data directory of epoch 1 was fenced, and the cluster kept serving");
         Ok(())
     }
 }

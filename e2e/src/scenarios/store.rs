@@ -1,4 +1,4 @@
-//! Kubernetes keeps its own state in three members of Quorate, in a run beside the one at hand.
+//! Runs a second Kubernetes cluster that stores its state in three Quorate members.
 
 use super::victims::kill_store;
 use super::writer::ask;
@@ -92,7 +92,7 @@ fn pods(kube: &Kube) -> Result<()> {
         });
         let before = phases(kube)?.len();
         kube.apply(&deployment.to_string())?;
-        wait::until("pods come or go", STEP_MAX, || {
+        wait::until("pods are created or deleted", STEP_MAX, || {
             phases(kube).is_ok_and(|phases| phases.len() != before)
         })?;
         fault(kube).context(what)?;
@@ -188,7 +188,10 @@ fn maps(kube: &Kube) -> Result<()> {
     for writer in writers.collect::<Result<Vec<_>>>()? {
         writer.join().map_err(|_| anyhow!("a writer panicked"))??;
     }
-    println!("  {MAPS} ConfigMaps made in {:.0} s", seconds_since(start));
+    println!(
+        "  {MAPS} ConfigMaps created in {:.0} s",
+        seconds_since(start)
+    );
     let all: BTreeSet<String> = (0..MAPS).map(|n| format!("map-{n}")).collect();
     type List = fn(&Kube) -> Result<Vec<String>>;
     for (how, list) in [("by pages", by_pages as List), ("as a stream", as_stream)] {
@@ -206,7 +209,7 @@ fn write_maps(writer: usize) -> Result<()> {
     let mut connection = None;
     for n in (writer..MAPS).step_by(WRITERS) {
         let map = json!({"metadata": {"name": format!("map-{n}")}, "data": {"a": "b".repeat(200)}});
-        wait::try_until("a ConfigMap is made", STEP_MAX, || {
+        wait::try_until("a ConfigMap is created", STEP_MAX, || {
             let Ok((status, text)) = ask(&mut connection, to, "POST", MAPS_PATH, &map.to_string())
             else {
                 connection = None;

@@ -1,6 +1,7 @@
-//! Client TLS switched on and off again on a cluster that is written to. Clients without TLS write
-//! through their Service for as long as they are served, one with TLS from the moment on in which
-//! `TLSReady` says that it may: neither notices more than that members are restarted.
+//! Switches client TLS on and off under a write load.
+//!
+//! Plaintext clients write through their Service for as long as they are served. A TLS client
+//! starts as soon as `TLSReady` is true. Neither may notice anything but member restarts.
 
 use super::Kube;
 use super::cluster::{Cluster, plain};
@@ -26,7 +27,7 @@ pub fn client_tls(kube: &Kube) -> Result<()> {
         Ok(())
     };
     load.step("client TLS switched on", REPLICAS, Allowed::ONE_DOWN, on)?;
-    let encrypted = encrypted.context("no client with TLS has begun")?;
+    let encrypted = encrypted.context("no TLS client has started")?;
 
     load.pause();
     set(&load.cluster, "OperatorManaged", "Refused")?;
@@ -34,7 +35,7 @@ pub fn client_tls(kube: &Kube) -> Result<()> {
     for slot in 0..REPLICAS {
         refuses_plaintext(kube, &load.cluster, slot)?;
     }
-    println!("  clients without TLS are refused by every member, without a restart");
+    println!("  every member rejects clients without TLS, without a restart");
     set(&load.cluster, "OperatorManaged", "Allowed")?;
     load.cluster.wait_converged(REPLICAS)?;
     load.resume()?;

@@ -1,9 +1,8 @@
-//! Encryption as a user gets it who asks for nothing: no port in the clear, nobody let in without a
-//! good certificate, each refusal with its reason in the log, and certificates and authorities that
-//! change under a writer none of whose requests fails.
+//! Tests the default TLS configuration. No port accepts plaintext or an invalid certificate, every
+//! rejection is logged with its reason, and no request fails while certificates and CAs rotate.
 //!
-//! The writer is the program of this tree, one process for each write: every request is a new
-//! handshake with the files of the moment, which it takes from the Secret as applications do.
+//! The writer starts this tree's binary once per write. Every request is therefore a new handshake
+//! with the current files, which it reads from the Secret as applications do.
 
 use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use super::follow::{lock, text};
@@ -143,7 +142,7 @@ fn refuses_plaintext(kube: &Kube, cluster: &Cluster) -> Result<()> {
         );
         logged(cluster, slot, port, "plaintext")?;
     }
-    println!("  plaintext is refused on the client, peer and admin ports");
+    println!("  plaintext is rejected on the client, peer and admin ports");
     Ok(())
 }
 
@@ -152,7 +151,7 @@ fn logged(cluster: &Cluster, slot: usize, port: &str, kind: &str) -> Result<()> 
     let pod = cluster.pod(slot);
     let has = |line: &str, key: &str, value: &str| line.contains(&format!("\"{key}\":\"{value}\""));
     let mut log = String::new();
-    wait::until("the refusal is in the log", LOGGED_MAX, || {
+    wait::until("the rejection is logged", LOGGED_MAX, || {
         log = cluster
             .kubectl(&["logs", &pod, "--tail=200"])
             .unwrap_or_default();
@@ -199,16 +198,14 @@ fn refuses_strangers(kube: &Kube, cluster: &Cluster, client: &Client, folder: &P
     for (slot, (port, number), files, kind) in cases {
         let to = SocketAddr::new(address(cluster, slot)?, number);
         let output = client.run(kube, &to, files, &["get", "a"])?;
-        ensure!(
-            !output.status.success(),
-            "{kind} was let in by the {port} port"
-        );
+        ensure!(!output.status.success(), "the {port} port accepted {kind}");
         logged(cluster, slot, port, kind)?;
     }
     let to = SocketAddr::new(address(cluster, 0)?, 2379);
     client.succeed(kube, &to, &genuine, &["put", "a", "b"])?;
     println!(
-        "  foreign, expired, absent and misused certificates are refused, with the reason in the log"
+        "  foreign, expired, absent and misused certificates are rejected, and the reason is \
+         logged"
     );
     Ok(())
 }

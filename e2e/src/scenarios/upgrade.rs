@@ -1,4 +1,4 @@
-//! The operator changes, goes and comes back; the members of a cluster notice nothing of it.
+//! Upgrades, uninstalls and reinstalls the operator, which must not affect the members.
 
 use super::cluster::{Cluster, plain};
 use super::load::{Allowed, UnderLoad};

@@ -1,5 +1,4 @@
-//! Processes of containers, found from outside by the control group that the kubelet gave them, and
-//! killed as a crash or the kernel would.
+//! Finds container processes by their control group, and kills them to simulate a crash.
 
 use super::Kube;
 use crate::topology::Node;
@@ -83,7 +82,7 @@ const PROGRAM: &str = crate::image::PROGRAM;
 
 fn find(kube: &Kube, is_it: impl Fn(&str, &str) -> bool) -> Result<u32> {
     let found = all(kube, is_it)?;
-    ensure!(found.len() <= 1, "several processes fit: {found:?}");
+    ensure!(found.len() <= 1, "several processes match: {found:?}");
     found.first().copied().context("no such process")
 }
 

@@ -1,10 +1,9 @@
-//! A writer that counts what was acknowledged, and finds all of it again.
+//! A write load that records acknowledged writes and verifies that all of them can be read back.
 //!
-//! Some clients write a key after the other, each until it is acknowledged, through the cluster's
-//! Service as applications do: over the member that a connection happens to reach, again over
-//! another one when that fails. So each client has all keys from its first to its last
-//! acknowledged one, and whatever is missing between them was lost. A gap is a time without any
-//! acknowledgement.
+//! Each client writes sequential keys through the cluster's Service, as applications do. It retries
+//! each key until it is acknowledged, reconnecting after a failure. A key that is missing between a
+//! client's first and last acknowledged key was therefore lost. A *gap* is a period without any
+//! acknowledgment.
 
 use super::follow::lock;
 use super::{Kube, now};
@@ -276,7 +275,7 @@ pub fn ask(
     let mut line = String::new();
     read_line(stream, &mut line)?;
     let status = line.split(' ').nth(1).and_then(|word| word.parse().ok());
-    let status = status.with_context(|| format!("an answer that begins with {line:?}"))?;
+    let status = status.with_context(|| format!("a response that starts with {line:?}"))?;
     let mut length = 0;
     loop {
         read_line(stream, &mut line)?;
@@ -288,10 +287,10 @@ pub fn ask(
             length = value.trim().parse().context("a length of the answer")?;
         }
     }
-    ensure!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
+    ensure!(length <= ANSWER_BYTES_MAX, "a response of {length} bytes");
     let mut text = String::new();
     stream.take(length).read_to_string(&mut text)?;
-    ensure!(text.len() as u64 == length, "the answer broke off");
+    ensure!(text.len() as u64 == length, "the response was truncated");
     Ok((status, text))
 }
 
