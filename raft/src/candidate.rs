@@ -1,8 +1,9 @@
-//! Candidates and pre-candidates: asking, counting, and giving up.
+//! The candidate and pre-candidate roles: requesting votes, counting them, and abandoning a
+//! campaign.
 //!
-//! Before it raises its term, a member asks whether a campaign would succeed (pre-vote, thesis
-//! §9.6): a member that was cut off comes back without disturbing a working leader.
-//! Must not know: how a leader begins, how votes are given.
+//! Before it increments its term, a member asks whether a campaign would succeed (pre-vote,
+//! thesis §9.6). A member that returns from a partition therefore does not disrupt a working
+//! leader. Granting votes and starting as leader are handled elsewhere.
 
 use crate::common::{Common, Need};
 use crate::message::{Envelope, Message};

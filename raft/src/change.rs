@@ -1,10 +1,13 @@
-//! Changing the membership: when it may be proposed, how a joint one is left, and how a leader
-//! goes that has removed itself (thesis §4).
+//! Membership changes: when one can be proposed, how a joint membership is left, and how a leader
+//! that removed itself steps down (thesis §4).
 //!
-//! One change at a time, decided by compare-and-set on the index of the membership in force. No
-//! change, not even leaving a joint membership, before an entry of our own term is committed:
-//! otherwise two leaders could each commit with a majority of *their* membership, and the two
-//! majorities need not overlap (C1, the bug of the thesis' single-server change).
+//! Only one change runs at a time, guarded by compare-and-set on the index of the current
+//! membership.
+//!
+//! A leader makes no change, and does not even leave a joint membership, until it has committed an
+//! entry of its own term. Otherwise two leaders could each commit with a majority of *their*
+//! membership, and the two majorities might not overlap (C1, the bug in the thesis's single-server
+//! change).
 
 use crate::common::{Common, Need};
 use crate::error::ChangeError;

@@ -1,6 +1,8 @@
-//! What every role has: identity, term and vote, the log, what is committed, the election timer,
-//! reads sent to the leader. Roles decide; this file keeps the books, and puts what they say where
-//! it may leave (the table of persist-before-send is [`Need`]).
+//! The state that all roles share: identity, term and vote, log, commit index, election timer, and
+//! reads forwarded to the leader.
+//!
+//! The roles make the decisions. This file maintains the state, and queues each message according
+//! to what must be durable before it is sent. [`Need`] defines these persist-before-send rules.
 
 use crate::config::{Config, Repair, Restored};
 use crate::error::StartError;

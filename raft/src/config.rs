@@ -1,6 +1,7 @@
-//! What a [`crate::Node`] is started with: its limits, and what start-up found on disk.
+//! The inputs for starting a [`crate::Node`]: its limits, and the state restored from disk.
 //!
-//! Assumes the driver has verified the data (checksums, identity). Must not know where it was kept.
+//! The driver must have verified the checksums and identity of the data. Raft does not know where
+//! the data was stored.
 
 use crate::message::{Entry, SnapshotMeta};
 use crate::types::{HardState, LogIndex, MemberId};

@@ -1,10 +1,11 @@
-//! What no member can have sent that keeps the contract, found out before it is acted upon.
+//! Detects messages that no correct member can have sent, before Raft acts on them.
 //!
-//! Raft believes its members. [`Node::step`] adopts any term, and panics at a message that
-//! contradicts what is committed here, because one of the two has then lost its data. A driver
-//! whose peers may lie asks first, drops the message and goes on.
-//! Caveat: this finds impossible messages, not lies. Whoever is let in as a member can claim an
-//! office that nobody gave it.
+//! Raft trusts its members. [`Node::step`] adopts any term, and panics on a message that
+//! contradicts a committed entry, because one of the two members must have lost data. A driver
+//! whose peers may lie checks each message first, drops an impossible one, and continues.
+//!
+//! Caveat: this detects impossible messages, not every false one. Any peer that is admitted as a
+//! member can claim to be the leader without an election.
 
 use crate::common::Common;
 use crate::message::{Envelope, Message};
@@ -36,7 +37,7 @@ impl Node {
         }
         let other_leader = common.leader().is_some_and(|leader| leader != *from);
         if *term == common.term() && other_leader {
-            return Some("another member leads that term");
+            return Some("another member is the leader of that term");
         }
         let Message::Append { prev, entries, .. } = message else {
             return None;
@@ -46,8 +47,9 @@ impl Node {
         let known = known.take_while(|id| id.index <= common.commit());
         let mut known = core::iter::once(*prev).chain(known);
         let contradicts = known.any(|id| is_committed_otherwise(common, id));
-        (contradicts && !common.lacks_state())
-            .then_some("it contradicts what is committed here: one of the two has lost its data")
+        (contradicts && !common.lacks_state()).then_some(
+            "it conflicts with a committed entry: this member or the sender has lost data",
+        )
     }
 }
 

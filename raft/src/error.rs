@@ -1,6 +1,8 @@
-//! Why the core refuses a request: one small enum per entry point, each carrying values.
+//! The reasons why Raft rejects a request: one small enum per entry point, with the relevant
+//! values.
 //!
-//! Nothing has changed when one of these is returned. A broken invariant is not here: it panics.
+//! A call that returns one of these errors has changed nothing. A broken invariant causes a panic
+//! instead.
 
 use crate::types::{LogIndex, MemberId, Term};
 use core::fmt;

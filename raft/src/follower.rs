@@ -1,7 +1,8 @@
-//! Followers: appending what the leader sends, and asking it for read floors.
+//! The follower role: appends the leader's entries, and requests read floors from the leader.
 //!
-//! Every answer waits for the disk (thesis §10.2.1): an acknowledgement of entries for those
-//! entries, any answer for the term it carries. Must not know: how a leader uses the answers.
+//! Every response waits for the disk (thesis §10.2.1). An acknowledgment waits until its entries
+//! are durable, and any response waits until its term is durable. This module does not know how the
+//! leader uses the responses.
 
 use crate::common::{Common, Need, Repairing};
 use crate::message::{AppendOutcome, Entry, Envelope, Message, SnapshotMeta};

@@ -1,9 +1,11 @@
-//! Leaders: what a leader does with each message, each tick and each completed write.
+//! The leader role: handles each message, tick and completed write.
 //!
-//! The leader's own disk is one voter among others: its log counts only as far as it is durable,
-//! though its appends leave while it is being written (thesis §10.2.1).
-//! Elsewhere: how entries travel (`replicate.rs`), changes of the membership (`change.rs`), reads
-//! (`read.rs`), handing over the office (`transfer.rs`).
+//! The leader's own disk counts as one voter among the others. It sends appends while it is still
+//! writing them, but its own log counts toward a quorum only as far as it is durable
+//! (thesis §10.2.1).
+//!
+//! See also `replicate.rs` for replication, `change.rs` for membership changes, `read.rs` for
+//! reads, and `transfer.rs` for leadership transfer.
 
 use crate::common::{Common, Need};
 use crate::error::ProposeError;

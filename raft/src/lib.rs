@@ -1,61 +1,74 @@
-//! Consensus as a function: Raft without clock, disk, network, randomness or logging.
+//! Raft consensus as a pure state machine, with no clock, disk, network, randomness or logging.
 //!
-//! A [`Node`] is one member. Whatever happens to it is a call (a tick, a message, a proposal, a
-//! completed write), and whatever it wants done is added to an [`Output`]. It holds no handle to
-//! anything, so a test can replay it and a simulator can run a thousand of them.
+//! A [`Node`] is one member. Every event is a method call: a tick, a message, a proposal or a
+//! completed write. The node adds the work that it needs done to an [`Output`], which a *driver*
+//! carries out. The node holds no handles to the outside, so a test can replay it and a simulator
+//! can run a thousand of them.
+//!
+//! ```text
+//! tick, step, propose, read     ┌──────┐          ┌─ persist        write and sync
+//! ─────────────────────────────▶│ Node │─ Output ─┼─ messages       send now
+//!                  ┌───────────▶│      │          ├─ after_persist  send after the sync
+//!                  │            └──────┘          └─ apply, reads   execute in order
+//!     persisted, when a sync completes
+//! ```
 //!
 //! # The protocol
 //!
-//! Raft as in Ongaro's thesis ("Consensus: Bridging Theory and Practice", 2014), whose sections are
-//! cited throughout, with these decisions where it leaves a choice:
+//! This crate implements Raft as described in Ongaro's thesis ("Consensus: Bridging Theory and
+//! Practice", 2014), whose sections are cited throughout. Where the thesis leaves a choice, it
+//! decides as follows:
 //!
-//! - **Elections** begin with a pre-vote (§9.6) and leaders step down when they hear from no quorum
-//!   (§6.2). Both are always on. A voter that hears a leader neither votes nor adopts a term,
-//!   except
-//!   in a transfer, which the leader itself has begun.
-//! - **Writing is asynchronous** (§10.2.1). A leader's appends leave while its own disk still
-//!   writes;
-//!   its copy is one vote among others and counts when durable. Several writes may be in flight and
-//!   complete in any order; they count as far as no earlier one is missing.
-//! - **A membership is in force when it is appended** (§4.1), on every member, and undone when its
-//!   entry is cut. Changes of one voter are simple, others joint (§4.3); one at a time, and none
-//!   before the leader has committed an entry of its own term.
-//! - **An entry that takes away a vote** is withheld from the member that loses it until it is
-//!   committed, and a leader outside the incoming voters lets another one leave a joint membership.
-//!   A member may neither campaign with such an entry nor vote for a log without it, and the others
-//!   could need its vote (`replicate.rs`, `change.rs`).
-//! - **Reads** are confirmed by a heartbeat round that begins after them (§6.4), also for
-//!   followers.
-//!   There are no leases: no promise depends on a clock.
+//! - **Elections** start with a pre-vote (§9.6), and a leader steps down when it does not hear from
+//!   a quorum (§6.2). Both are always enabled. A voter that is in contact with a leader neither
+//!   votes nor adopts a candidate's term, except during a transfer that the leader started.
+//! - **Writes are asynchronous** (§10.2.1). A leader sends appends while its own disk is still
+//!   writing. Its copy is one vote among the others, and counts once it is durable. Several writes
+//!   can be in flight and complete in any order. A write counts when all earlier writes have
+//!   completed.
+//! - **A membership takes effect when it is appended** (§4.1), on every member, and is rolled back
+//!   if its entry is truncated. A change of one voter is a simple change, and larger ones use joint
+//!   consensus (§4.3). Changes run one at a time, and only after the leader has committed an entry
+//!   of its own term.
+//! - **An entry that removes a member's vote** is withheld from that member until it is committed.
+//!   Similarly, a leader that is not an incoming voter lets another leader leave the joint
+//!   membership. A member with such an entry can neither campaign nor vote for a log that lacks the
+//!   entry, and the others might need its vote (`replicate.rs`, `change.rs`).
+//! - **Reads** are confirmed by a heartbeat round that starts after them (§6.4), including reads on
+//!   followers. There are no leader leases, so no guarantee depends on a clock.
 //!
 //! # The contract
 //!
-//! The order in which the parts of an [`Output`] may be carried out is the documentation of its
-//! fields, and it is all a driver must obey. In short: `messages` may leave at once; an element of
-//! `after_persist` when its write and all before it are durable; `apply` and `reads` at once, in
-//! order. A message may be lost, repeated, delayed and reordered. A write may not be lost once it
-//! is reported by [`Node::persisted`], and the driver must stop when a write fails.
+//! The documentation of the [`Output`] fields specifies the order in which they can be carried out.
+//! That order is the only rule that a driver must follow. In short:
 //!
-//! What cannot be, if every member keeps this contract, panics with the values in question: a
-//! member that finds another's data lost must not go on. A driver whose peers may lie asks
-//! [`Node::impossible`] about each message first.
+//! - `messages` can be sent immediately.
+//! - An element of `after_persist` can be sent when its write and all earlier writes are durable.
+//! - `apply` and `reads` can be processed immediately, in order.
+//!
+//! Messages can be lost, duplicated, delayed and reordered. A write must not be lost after it is
+//! reported with [`Node::persisted`], and the driver must stop if a write fails.
+//!
+//! A situation that is impossible while every member follows this contract causes a panic, which
+//! shows the relevant values. A member that detects another member's data loss must not continue. A
+//! driver whose peers may lie first checks each message with [`Node::impossible`].
 //!
 //! # Reading order
 //!
-//! `types`, `membership`, `message`, `output`: the words. `node`: the entry points. `roles`: terms
-//! and changes of role. `follower`, `candidate` (with `vote`), `leader`: what a role does. Then the
-//! leader's parts, `replicate` (with `progress`), `change`, `read`, `transfer`; and what all stand
-//! on, `common`, `log`, `quorum`, `timer`.
+//! 1. `types`, `membership`, `message` and `output` define the vocabulary.
+//! 2. `node` has the entry points, and `roles` handles terms and role changes.
+//! 3. `follower`, `candidate` (with `vote`) and `leader` implement the roles.
+//! 4. `replicate` (with `progress`), `change`, `read` and `transfer` are parts of the leader.
+//! 5. `common`, `log`, `quorum` and `timer` support all roles.
 //!
 //! # Caveats
 //!
-//! - A chain in which each member sees only its neighbours may elect nobody for long: that is
-//!   beyond
-//!   Raft. It stays safe.
-//! - A member that was removed and never heard of it goes on asking for pre-votes. They are refused
-//!   and change nothing.
-//! - IDs must never be used twice, and a disk never rolled back. The core cannot see that; what
-//!   identifies a disk is checked before a message reaches it.
+//! - If the network is a chain in which each member reaches only its neighbors, the cluster may
+//!   fail to elect a leader for a long time. Raft does not solve this, but it stays safe.
+//! - A removed member that never learns of its removal keeps requesting pre-votes. They are
+//!   rejected and change nothing.
+//! - Member IDs must never be reused, and a disk must never be rolled back. This crate cannot
+//!   detect either, so the disk's identity is checked before a message reaches it.
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(clippy::wildcard_enum_match_arm)]

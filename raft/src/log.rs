@@ -1,16 +1,22 @@
-//! The part of the log that is in memory, the memberships it brought, and what of it is durable.
+//! The in-memory part of the log, the memberships in it, and how much of it is durable.
 //!
-//! Assumes that writes reach the disk in the order of their [`PersistId`]s, though their syncs may
-//! complete in any order. Must not know: roles, peers, commit (callers pass it where it matters).
+//! This module assumes that writes reach the disk in the order of their [`PersistId`]s, although
+//! their syncs can complete in any order. It does not track roles, peers or the commit index, which
+//! callers pass in where it is needed.
 //!
-//! A completion is matched by the number of the write, never by an index, because an index can be
+//! A completion is matched by the ID of its write, never by a log index, because an index can be
 //! written several times (B12):
+//!
 //! ```text
-//!   write 1: 5/term 2   write 2: cut at 5, 5/term 3   write 3: cut at 5, 5/term 4
-//!   completion of write 1 says nothing about 5/term 4
+//! write 1: entry 5, term 2
+//! write 2: truncate at 5, then entry 5, term 3
+//! write 3: truncate at 5, then entry 5, term 4
+//!
+//! The completion of write 1 does not make entry 5 of term 4 durable.
 //! ```
-//! So each write in flight remembers how much *of the log as it is now* it makes durable, and a
-//! cut lowers that for all of them.
+//!
+//! Each write in flight therefore records how much *of the current log* it makes durable, and a
+//! truncation lowers that value for all of them.
 
 use crate::membership::Membership;
 use crate::message::{Entry, Payload, SnapshotMeta};

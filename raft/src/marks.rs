@@ -1,6 +1,6 @@
-//! Marks on rare branches: the simulator counts how often its histories reach each of them.
+//! Coverage probes on rare branches. The simulator counts how many runs reach each one.
 //!
-//! Without the feature `marks` they compile to nothing. No decision depends on them.
+//! Without the `marks` feature, they compile to nothing. No decision depends on them.
 
 /// Marks a branch that simulation must reach, or a condition that must sometimes hold.
 #[macro_export]

@@ -1,8 +1,8 @@
-//! Who counts: voters, learners, and the outgoing voters while a change is joint (thesis §4.3).
+//! A membership: the voters, the learners, and the outgoing voters of a joint change (thesis §4.3).
 //!
-//! A membership takes effect when it is appended and is undone when its entry is cut. This file
-//! knows which memberships may follow each other; *when* one may be proposed is `change.rs`.
-//! Must not know: addresses, names, logs.
+//! A membership takes effect when it is appended, and is rolled back if its entry is truncated.
+//! This file defines which memberships can follow each other, and `change.rs` decides *when* one
+//! can be proposed. It does not depend on addresses, names or the log.
 
 use crate::error::InvalidChange;
 use crate::types::MemberId;

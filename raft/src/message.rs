@@ -1,5 +1,7 @@
-//! What members tell each other. Every meaning has its own variant or field: nothing means
-//! something else because another field is zero.
+//! The messages that Raft members exchange.
+//!
+//! Every meaning has its own variant or field. No field changes its meaning because another is
+//! zero.
 
 use crate::membership::Membership;
 use crate::types::{EntryId, LogIndex, MemberId, ReadId, Term};

@@ -1,7 +1,7 @@
-//! One member's consensus: the entry points, and which role they go to.
+//! The entry points of one Raft member, which dispatch each input to the current role.
 //!
-//! Assumes inputs come one at a time and every [`Output`] is carried out as its documentation says.
-//! Must not know: what a role does with an input; that is in the role's file.
+//! Inputs must arrive one at a time, and every [`Output`] must be carried out as documented. Each
+//! role's file defines how the role handles an input.
 
 use crate::candidate::Campaign;
 use crate::common::Common;

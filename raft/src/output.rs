@@ -1,5 +1,7 @@
-//! What a step asks for. Everything the core wants from the world is in [`Output`]; the order in
-//! which the fields may be carried out is their documentation, and is the whole contract.
+//! The work that Raft requests from its driver.
+//!
+//! All of it is in [`Output`]. The field documentation specifies the order in which the work can be
+//! carried out, and is the entire contract.
 
 use crate::message::{Entry, Envelope};
 use crate::types::{EntryId, HardState, LogIndex, MemberId, PersistId, ReadId, Term};

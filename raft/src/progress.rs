@@ -1,10 +1,11 @@
-//! One peer, as the leader sees it: what it holds and how fast we may send.
+//! The leader's view of one peer: which entries it has, and how fast the leader can send more.
 //!
-//! Assumes that a peer never loses entries at or below `matched` (thesis §3.8), unless it says so
-//! itself: a peer under repair.
-//! Must not know: sockets, wall time, frame sizes.
-//! Caveat: a peer whose disk was replaced has forgotten them. It carries another identity, and
-//! `transport` refuses its messages under the old member ID.
+//! The leader assumes that a peer never loses entries at or below `matched` (thesis §3.8), unless
+//! the peer reports that it is being repaired. This module does not depend on sockets, wall time or
+//! frame sizes.
+//!
+//! Caveat: a peer whose disk was replaced has lost those entries. It has a different identity, so
+//! `transport` rejects its messages under the old member ID.
 
 use crate::config::Config;
 use crate::types::LogIndex;

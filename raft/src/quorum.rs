@@ -1,8 +1,10 @@
-//! The one place where members are counted. Elections, commit, reads and check-quorum all decide
-//! here, so that a joint membership needs both of its halves everywhere (thesis §4.3).
+//! Quorum calculations for elections, commits, reads and check-quorum.
 //!
-//! Nothing allocates: voter sets are small, and counting for each candidate value is cheaper than
-//! sorting a copy. `tests/quorum.rs` compares the result with a slow, obvious version.
+//! All counting happens here, so a joint membership always requires both majorities (thesis §4.3).
+//!
+//! Nothing here allocates. Voter sets are small, so counting once per candidate value is cheaper
+//! than sorting a copy. `tests/quorum.rs` compares the results with a slow, obviously correct
+//! version.
 
 use crate::membership::Membership;
 use crate::types::MemberId;

@@ -1,14 +1,19 @@
-//! Linearizable reads without writing (ReadIndex, thesis §6.4).
+//! Linearizable reads that do not write to the log (ReadIndex, thesis §6.4).
 //!
-//! A read waits until the leader has (1) committed an entry of its own term, (2) noted its commit
-//! index as the read's floor, and (3) heard from a quorum in a heartbeat round that *began after*
-//! the read was registered. An answer to an older round proves nothing: another leader may have
-//! committed since, before the read began (E2). So reads that arrive while a round is in flight
-//! wait, together, for the next one.
+//! A read waits until the leader has:
 //!
-//! Two things save messages. A follower that asks has shown, after its read began, that it is in
-//! our term: where the two of us are a quorum, there is no round. And a round for reads goes only
-//! to the quorum that was first to answer the last round for all; after a tick everybody is asked.
+//! 1. Committed an entry of its own term.
+//! 2. Recorded its commit index as the read's floor.
+//! 3. Heard from a quorum in a heartbeat round that *started after* the read was registered.
+//!
+//! A response to an older round proves nothing, because another leader may have committed entries
+//! between that round and the start of the read (E2). Reads that arrive while a round is in flight
+//! therefore wait together for the next one.
+//!
+//! Two optimizations save messages. First, a follower's request shows that it was in the leader's
+//! term after its read started. If those two members form a quorum, no round is needed. Second, a
+//! round for reads goes only to the quorum that responded first to the last full round. After a
+//! tick, the leader asks all members.
 
 use crate::common::{Common, Need};
 use crate::error::ReadError;

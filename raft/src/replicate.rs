@@ -1,12 +1,14 @@
-//! How entries travel from a leader to one peer: probing, pipelining, falling back to a snapshot.
+//! Replicates the leader's entries to one peer: probing, pipelining, and falling back to a
+//! snapshot.
 //!
 //! ```text
-//!            accepted                     refused
+//!            accepted                     rejected
 //!   Probe ─────────────▶ Replicate ─────────────────▶ Probe
 //!     │                                                 ▲
-//!     └──▶ Snapshot (what it needs is trimmed) ─────────┘ (sent, or failed)
+//!     └──▶ Snapshot (needed entries are trimmed) ───────┘ (sent, or failed)
 //! ```
-//! Must not know: quorums. Committing is the caller's next step.
+//!
+//! This module does not count quorums. The caller advances the commit index afterward.
 
 use crate::common::{Common, Need};
 use crate::leader::Leader;

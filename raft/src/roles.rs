@@ -1,6 +1,6 @@
-//! The rules about terms that all roles share (thesis §3.3), and the changes of role.
+//! The term rules that all roles share (thesis §3.3), and the transitions between roles.
 //!
-//! Must not know: what a role does with a message of its own term; that is in the role's file.
+//! Each role's file defines how the role handles messages of the current term.
 
 use crate::candidate::Campaign;
 use crate::common::Need;

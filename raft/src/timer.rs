@@ -1,7 +1,8 @@
-//! The election timer: ticks since the last sign of a leader, against a jittered limit.
+//! The election timer, which counts ticks since the last contact with a leader up to a jittered
+//! timeout.
 //!
-//! The jitter is a pure function (`jitter`), so that a run can be repeated from its seed. Must not
-//! know: what a tick is worth, or why the timer was restarted.
+//! The jitter is a pure function (`jitter`), so a run can be replayed from its seed. The timer does
+//! not know how long a tick is or why it was reset.
 
 use crate::config::Config;
 use crate::types::{MemberId, Term};

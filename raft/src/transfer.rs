@@ -1,8 +1,8 @@
-//! Handing over the office to a chosen voter (thesis §3.10).
+//! Transfers leadership to a chosen voter (thesis §3.10).
 //!
-//! The leader accepts no proposals meanwhile, brings the target's log up to the end of its own,
-//! and tells it to campaign at once. If that does not work out within an election timeout, the
-//! leader goes on as before (A17).
+//! The leader stops accepting proposals, brings the target's log up to date, and tells it to
+//! campaign immediately. If the transfer does not complete within an election timeout, the leader
+//! resumes normal operation (A17).
 
 use crate::common::{Common, Need};
 use crate::error::TransferError;

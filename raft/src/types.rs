@@ -1,4 +1,4 @@
-//! Identities and positions: newtypes for numbers that must never be swapped.
+//! IDs and log positions, as newtypes so that the numbers cannot be mixed up.
 
 use core::fmt;
 

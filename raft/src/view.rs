@@ -1,4 +1,4 @@
-//! What can be seen of a node from outside.
+//! Read-only accessors for a node's state.
 
 use crate::membership::Membership;
 use crate::message::Entry;

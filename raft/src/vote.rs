@@ -1,7 +1,8 @@
-//! How a member answers a request for its vote, whatever its role (thesis §3.4, §3.6.1, §9.6).
+//! Responds to vote requests, in any role (thesis §3.4, §3.6.1, §9.6).
 //!
-//! A voter does not ask whether the candidate is in *its* membership: the candidate may know a
-//! newer one, and counts only votes of its own (A16, C15). Must not know: how votes are counted.
+//! A voter does not check whether the candidate is in *its* membership. The candidate may know a
+//! newer membership, and it counts only votes from that one (A16, C15). This module does not count
+//! votes.
 
 use crate::common::{Common, Need};
 use crate::message::Message;

@@ -1,5 +1,6 @@
-//! Invariants of the whole cluster, checked after every step. Sees memory, disks and messages;
-//! shares no code with the core.
+//! Checks cluster-wide invariants after every step.
+//!
+//! The checker inspects memory, disks and messages, and shares no code with the implementation.
 
 use crate::cluster::{Disk, Member};
 use quorate_raft::{

@@ -1,8 +1,9 @@
-//! A cluster in memory: real nodes, a network and disks that do what they are told. Scripts and
-//! random runs drive it; `checker.rs` watches every step.
+//! An in-memory cluster of real nodes, with a network and disks that the test controls.
 //!
-//! A disk keeps what is synced apart from what is only written. A crash loses the rest, except for
-//! as many of the oldest unsynced writes as the caller lets survive.
+//! Scripts and random runs drive it, and `checker.rs` checks every step.
+//!
+//! A disk keeps synced and unsynced writes apart. A crash loses the unsynced writes, except for as
+//! many of the oldest as the caller chooses to keep.
 
 use crate::checker::Checker;
 use quorate_raft::{

@@ -1,7 +1,7 @@
-//! Tests of the core from outside: scripts in an operator's words, random histories, counting
-//! against an obvious version, what is refused at start.
+//! Tests Raft through its public API: scenario scripts, random runs, quorum calculations and
+//! startup validation.
 
-#![expect(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
+#![expect(clippy::unwrap_used, reason = "a test fails where it cannot continue")]
 
 mod checker;
 mod cluster;

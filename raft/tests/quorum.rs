@@ -1,5 +1,6 @@
-//! B2: counting, against a second version that is slow and obvious: a value is reached if some
-//! majority of the voters, found by trying all subsets, has it.
+//! Compares the quorum calculations with a slow, obviously correct version (B2).
+//!
+//! That version tries all subsets of the voters. A value is reached if some majority has it.
 
 use quorate_raft::quorum::{Tally, agrees, reached, tally};
 use quorate_raft::{MemberId, Membership};

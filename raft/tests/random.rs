@@ -1,7 +1,8 @@
-//! Short random histories, one per seed: lost, repeated and reordered messages, crashes, writes
-//! completed out of order, changes of the membership, transfers, snapshots, disks that lose what
-//! was acknowledged. `checker.rs` watches every step; in the end the cluster is healed and must
-//! agree.
+//! Short random runs, one per seed.
+//!
+//! A run includes lost, duplicated and reordered messages, crashes, out-of-order write completions,
+//! membership changes, leadership transfers, snapshots, and disks that lose acknowledged data.
+//! `checker.rs` checks every step. At the end, all faults stop and the cluster must converge.
 
 use crate::cluster::Cluster;
 use quorate_raft::{

@@ -1,5 +1,7 @@
-//! What a leader sends to a member that was away: about what that member lacks, however many
-//! heartbeats it answers before its disk has anything.
+//! Tests how much a leader sends to a member that returns after an absence.
+//!
+//! It must send roughly what the member lacks, however many heartbeats the member responds to
+//! before its disk completes a write.
 
 use crate::cluster::Cluster;
 use quorate_raft::{Config, LogIndex, MemberId, Membership, Message, Repair, SnapshotMeta};

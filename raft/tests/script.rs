@@ -1,5 +1,7 @@
-//! Golden scripts: an operator's words in, what happened out. One file per scenario, found by
-//! directory; `UPDATE_GOLDENFILES=1` rewrites the output below each `---`, for review.
+//! Runs golden scripts, which contain commands and their expected output.
+//!
+//! Each file in the scripts directory is one scenario. `UPDATE_GOLDENFILES=1` rewrites the output
+//! below each `---` for review.
 //!
 //! ```text
 //! cluster voters=3 [learners=1] [blank=1] [election-ticks=10] [append-bytes=..] ...
@@ -10,12 +12,13 @@
 //! propose 1 a b · read 1 as=r · transfer 1 to=2 · abandon 1
 //! change 1 voter=4 learner=2 remove=3 [context=x] [expected=5]
 //! hold-disk 1 · free-disk 1 · writes 1 · persist 1 [write=3]
-//! trim 1 [to=5] · take-snapshot 1 · send-snapshot 1 to=4 [report=no] [forged=2] · snapshot-failed
-//! 1 to=4
-//! hold-snapshots
+//! trim 1 [to=5] · take-snapshot 1 · send-snapshot 1 to=4 [report=no] [forged=2]
+//! snapshot-failed 1 to=4 · hold-snapshots
 //! ```
-//! Members are numbered from 1: voters, then learners, then those that know of no membership yet. A
-//! message that is delayed waits until `release`; `settle` lets all else happen that needs no time.
+//!
+//! Members are numbered from 1: first the voters, then the learners, then the members that have no
+//! membership yet. A delayed message waits until `release`. `settle` runs everything else that
+//! needs no time to pass.
 
 use crate::cluster::{Cluster, Event};
 use crate::show;

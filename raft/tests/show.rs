@@ -1,4 +1,4 @@
-//! How scripts show what happened: short sentences an operator would use.
+//! Formats the output of scripts as short sentences.
 
 use crate::cluster::{Event, Member, Write};
 use quorate_raft::{

@@ -1,4 +1,4 @@
-//! What a node makes of the things start-up found on disk.
+//! Tests how a node starts from the state restored from disk.
 
 use quorate_raft::{
     Config, Entry, EntryId, HardState, LogIndex, MemberId, Membership, Node, Payload, Restored,
