@@ -1,6 +1,7 @@
-//! Who asks: a plain value that goes with a request into the service and into its command.
+//! The identity of a caller, which travels with a request into the service and into its command.
 //!
-//! Cheap to clone: it is made once per connection. Must not know: connections, certificates.
+//! The value is created once per connection and is cheap to clone. It does not depend on
+//! connections or certificates.
 
 use crate::codec::codec;
 use std::fmt;

@@ -1,12 +1,18 @@
-//! One encoding for what members tell each other and keep on disk: commands, messages, small
-//! records.
+//! The binary encoding of commands, peer messages and small on-disk records.
 //!
-//! A type is declared once, in a table ([`codec!`]) that gives both directions. Numbers are
-//! varints, byte strings and lists have their length in front, a variant begins with its number.
-//! Reading is total: any bytes give a value or a [`DecodeError`]. It allocates in proportion to the
-//! bytes that are there, and no more list items than the caller allows. A type can contain itself
-//! only through a list, so lists are where nesting is bounded.
-//! Must not know: what a value means, where its bytes come from.
+//! A type is declared once, in a [`codec!`] table that generates both the encoder and the decoder.
+//!
+//! ```text
+//! number              varint
+//! byte string, list   length, then the bytes or items
+//! enum variant        variant number, then the fields
+//! ```
+//!
+//! Decoding never panics: any input produces a value or a [`DecodeError`]. It allocates in
+//! proportion to the actual input, and no more list items than the caller allows. A type can
+//! contain itself only through a list, so the nesting limit is enforced on lists.
+//!
+//! The codec does not know what a value means or where its bytes come from.
 
 mod raft;
 #[cfg(test)]
@@ -26,7 +32,7 @@ pub const DEPTH_MAX: usize = 129;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The input ends within a field, or claims more bytes than it has.
-    #[error("it ends within the field at byte {at}")]
+    #[error("the input is truncated in the field at byte {at}")]
     Truncated {
         /// The offset of the incomplete field, in bytes from the start of the input.
         at: usize,
@@ -72,7 +78,7 @@ pub enum DecodeError {
         at: usize,
     },
     /// This many bytes remain after a value that must be the last one in the input.
-    #[error("{0} bytes follow the end")]
+    #[error("{0} unexpected bytes after the end of the value")]
     Trailing(usize),
 }
 

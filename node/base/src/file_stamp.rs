@@ -1,7 +1,7 @@
-//! Whether a file is still the one that was read: what the file system tells without reading it.
+//! Detects from file system metadata whether a file has changed, without reading it.
 //!
-//! Follows links, because that is how mounted Secrets and ConfigMaps change. Must not know: what is
-//! in a file, when anybody looks.
+//! It follows symbolic links, because Kubernetes updates mounted Secrets and ConfigMaps by swapping
+//! a link. It does not know what a file contains or when it is checked.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;

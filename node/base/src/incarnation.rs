@@ -1,11 +1,15 @@
-//! Which life of which data directory speaks, told so that nobody else can say the same (W7).
+//! Identifies one start of one data directory to peers, in a way that cannot be forged (W7).
 //!
-//! A directory has a secret of its own. To each peer the member calls itself by another name made
-//! from it, so that what one peer has heard is worth nothing at another; and each start carries a
-//! seal that only this directory can make. A member that is told "a later start of you was seen"
-//! believes one single word if it comes with the seal of that start, and no word without.
-//! Must not know: files, sockets.
-//! Caveat: on a network without TLS whoever reads along hears names and seals.
+//! Each data directory has a secret. The member derives a different directory ID from it for each
+//! peer, so an ID that one peer has learned is useless with another. Each start also carries a
+//! *seal*, which only this directory can compute.
+//!
+//! A peer may report that it has seen a later start of this member. A single such report is enough
+//! if it includes the seal of that start. Without the seal, the report is not trusted.
+//!
+//! This module uses no files or sockets.
+//!
+//! Caveat: without TLS, an eavesdropper can read directory IDs and seals.
 
 use crate::codec::codec;
 use sha2::{Digest, Sha256};

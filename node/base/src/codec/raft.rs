@@ -1,6 +1,6 @@
-//! The bytes of Raft's own types: in messages between members, in the log, in snapshots.
+//! The encoding of Raft's types in peer messages, the log and snapshots.
 //!
-//! `raft` has no dependencies, so it cannot say this itself.
+//! It is defined here because the `raft` crate has no dependencies.
 
 use super::{Codec, DecodeError, Reader, codec};
 use quorate_raft::{

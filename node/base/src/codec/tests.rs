@@ -1,4 +1,4 @@
-//! Bounds and refusals of the codec itself; the types that use it have tests of their own.
+//! Tests the codec's limits and errors. Types that use the codec have their own tests.
 
 use super::*;
 use proptest::prelude::*;

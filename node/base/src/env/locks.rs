@@ -1,7 +1,7 @@
-//! Locks, and how threads wait for what they guard.
+//! Locks and condition variables.
 //!
-//! Without poisoning: whoever panics ends the process. In a simulation a thread that waits for a
-//! lock lets others run (`sim::threads`).
+//! Locks are not poisoned, because a panic terminates the process. In a simulation, a thread that
+//! waits for a lock yields to other threads (`sim::threads`).
 
 #[cfg(feature = "sim")]
 pub use super::sim::threads::{Condvar, Mutex, MutexGuard, RwLock, RwLockWriteGuard};

@@ -1,10 +1,23 @@
-//! The doors: the only ways out of a member to clock, disk, network, threads and randomness.
+//! The I/O interfaces: a member's only access to clocks, disks, networks, threads and randomness.
 //!
-//! Everything behind them is a function of its inputs, so that the simulator can replay it. The
-//! real doors are in [`real`], those of tests and the simulator in `sim`. [`threads`] and [`locks`]
-//! are used by name, since a lock cannot be handed one. Clients come in by `server`, which has
-//! sockets of its own.
-//! Must not know: what is stored or sent, who asks.
+//! Code that uses only these interfaces is a function of its inputs, so the simulator can replay it
+//! from a seed. Production and simulation run the same member code:
+//!
+//! ```text
+//!           member, state machine, storage
+//!                         │
+//!      Clock, Disk, Network, Rng, threads, locks
+//!              ┌──────────┴──────────┐
+//!            real                   sim
+//!     (operating system)    (tests and simulator)
+//! ```
+//!
+//! The production implementations are in [`real`], and those for tests and the simulator are in
+//! `sim`. The traits are passed as values. [`threads`] and [`locks`] are called directly, because
+//! an implementation cannot be passed to every lock.
+//!
+//! Client connections do not use these interfaces: `server` has its own sockets. The interfaces do
+//! not know who calls them, or what is stored or sent.
 
 pub mod locks;
 pub mod real;

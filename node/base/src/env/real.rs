@@ -1,7 +1,8 @@
-//! The real doors: the operating system's clock, files, sockets, random source and limits.
+//! The production I/O: the operating system's clock, files, sockets, random source and limits.
 //!
-//! The only place in the node that may call them. Linux semantics are assumed: `fdatasync` makes
-//! the length durable, a synced directory makes its names durable, a lock dies with its process.
+//! A member makes these system calls only here. The code assumes Linux semantics: `fdatasync` makes
+//! a file's length durable, syncing a directory makes its entries durable, and a file lock is
+//! released when its process exits.
 
 mod network;
 
@@ -94,7 +95,7 @@ impl Rng for SystemRng {
     fn next_u64(&mut self) -> u64 {
         if self.used == RANDOM_BYTES {
             self.refill()
-                .expect("the kernel's random source, once open, does not fail");
+                .expect("reading the kernel's random source does not fail once it is open");
         }
         let mut word = [0; 8];
         let taken = &mut self.buffer[self.used..self.used + 8];
@@ -155,7 +156,7 @@ impl RealDisk {
             && Some(&present) != resolved(&parent.join(name)).as_ref()
         {
             return Err(io::Error::other(format!(
-                "the log of this member is {}; move that directory into {} first",
+                "this member's write-ahead log is in {}; move that directory into {} first",
                 present.display(),
                 parent.display()
             )));

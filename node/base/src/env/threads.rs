@@ -1,8 +1,8 @@
-//! Threads: how they begin, rest, and wait for each other and for answers.
+//! Spawns and joins threads, sleeps, and waits for replies.
 //!
-//! The operating system's in production. In a simulation all threads of all nodes are run by one,
-//! in an order drawn from the seed (`sim::threads`), so nothing behind the doors may wait by other
-//! means.
+//! Production uses operating system threads. A simulation runs all threads of all nodes on a single
+//! thread, in an order derived from the seed (`sim::threads`). Code that runs on `env` must
+//! therefore not block by any other means.
 
 #[cfg(feature = "sim")]
 use super::sim::threads as simulated;

@@ -1,4 +1,4 @@
-//! TCP as the operating system has it.
+//! The production network, which uses the operating system's TCP sockets.
 
 use crate::env::{Listener, Network, Socket};
 use rustix::io::Errno;

@@ -1,10 +1,19 @@
-//! A disk in memory that loses, tears and rots what a real one may, from a seed.
+//! An in-memory disk that loses, tears and corrupts data in the ways that a real disk can.
 //!
-//! Every file has a *pending* image, which reads see, and a *durable* one, which survives a crash;
-//! names are pending until their directory is synced. A crash keeps, loses or tears every unsynced
-//! sector on its own, and keeps a prefix of each chain of unsynced name changes.
-//! Cheap to clone: clones are the same disk. Everything drawn comes from the seed.
-//! Caveat: of several unsynced writes to one sector, only the last may survive.
+//! Every file has a *pending* image, which reads see, and a *durable* image, which survives a
+//! crash. Directory entries are pending until their directory is synced.
+//!
+//! ```text
+//! write ──▶ pending image ── sync ──▶ durable image
+//!                 │                         │
+//!               reads               survives a crash
+//! ```
+//!
+//! A crash keeps, loses or tears each unsynced sector independently. It keeps a prefix of each
+//! chain of unsynced directory changes. Every random choice comes from the seed. Clones are cheap
+//! and share one disk.
+//!
+//! Caveat: if a sector has several unsynced writes, only the last one can survive.
 
 mod crash;
 mod door;

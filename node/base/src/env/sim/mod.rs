@@ -1,4 +1,4 @@
-//! The doors of tests and of the simulator: everything behind them is drawn from a seed.
+//! Simulated I/O for tests and the simulator. All of its behavior is determined by a seed.
 
 mod disk;
 mod tape;

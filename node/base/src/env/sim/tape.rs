@@ -1,6 +1,7 @@
-//! The decision tape: every choice of a simulation, drawn from its seed.
+//! The decision tape, which derives every random choice of a simulation from its seed.
 //!
-//! A sequence of its own (SplitMix64), so that no library update changes what a seed means.
+//! It implements its own generator (SplitMix64), so that no library update changes what a seed
+//! does.
 
 use crate::env::Rng;
 

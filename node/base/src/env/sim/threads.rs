@@ -1,8 +1,8 @@
-//! Threads of a simulation: one runs at a time, until it waits.
+//! Simulated threads. One thread runs at a time, until it blocks.
 //!
-//! The [`Scheduler`] is the simulator's, installed for the operating system's thread that runs the
-//! simulated ones. On any other thread everything here is what production has.
-//! Assumes that a thread which does not wait is not interrupted.
+//! The simulator installs its [`Scheduler`] on the operating system thread that runs the simulated
+//! threads. On any other thread, this module behaves as in production. The simulation assumes that
+//! a thread is preempted only when it blocks.
 
 pub use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use std::cell::RefCell;
@@ -103,13 +103,17 @@ impl<T: ?Sized> Deref for MutexGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.held.as_ref().expect("nobody looks during a wait")
+        self.held
+            .as_ref()
+            .expect("no other thread accesses this during a wait")
     }
 }
 
 impl<T: ?Sized> DerefMut for MutexGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        self.held.as_mut().expect("nobody looks during a wait")
+        self.held
+            .as_mut()
+            .expect("no other thread accesses this during a wait")
     }
 }
 

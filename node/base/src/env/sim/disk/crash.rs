@@ -1,4 +1,4 @@
-//! What a power loss leaves: one state drawn from the seed, or every state in turn.
+//! Simulates a power loss: picks one possible disk state from the seed, or enumerates all of them.
 
 use super::{Change, Inode, SimDisk, State, sector_range};
 use crate::env::Rng;

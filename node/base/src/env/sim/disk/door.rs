@@ -1,6 +1,6 @@
-//! The simulated disk as the node sees it: names, and files to open.
+//! The node's interface to the simulated disk: directory operations and opening files.
 //!
-//! Must not know: what is lost and when.
+//! It does not decide which data is lost, or when.
 
 use super::file::SimFile;
 use super::{Change, Node, SimDisk};

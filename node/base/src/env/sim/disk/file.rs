@@ -1,6 +1,7 @@
-//! An open file of the simulated disk, and what happens to its sectors.
+//! An open file on the simulated disk.
 //!
-//! A write is pending until a sync; a crash keeps, loses or tears each pending sector on its own.
+//! A write is pending until a sync. A crash keeps, loses or tears each pending sector
+//! independently.
 
 use super::{Fault, Inode, Loss, SECTOR_BYTES, SimDisk, State, failed, sector_range};
 use crate::env::File;
