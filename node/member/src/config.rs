@@ -1,7 +1,7 @@
-//! What a node must be told before it starts: plain, already checked values.
+//! The configuration that a node needs to start, as plain values that are already validated.
 //!
-//! May assume nothing about where the values came from (flags, environment, an embedding program).
-//! Must not know: sockets, disks, the member.
+//! The values may come from flags, environment variables or an embedding application. This module
+//! does not depend on their source, or on sockets, disks or the member.
 
 pub use crate::tls::{Allowed, Own, PortTls, Settings as TlsSettings};
 use std::fmt;

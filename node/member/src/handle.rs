@@ -1,7 +1,7 @@
-//! The member as its callers see it: requests in, results out, from any thread.
+//! The interface through which any thread sends requests to the member.
 //!
-//! A request is encoded on the caller's thread, travels through the inbox and comes back through
-//! a oneshot. Must not know: which role this member has, disks, sockets.
+//! A request is encoded on the caller's thread and queued in the inbox. Its result returns through
+//! a oneshot channel. The handle does not depend on the member's role, or on disks or sockets.
 
 use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::driver::event::Event;

@@ -1,6 +1,7 @@
-//! Identities that etcd derives from URLs, names and time; existing tools compare them literally.
+//! Derives IDs from URLs, names and time in the same way as etcd, because existing tools compare
+//! them.
 //!
-//! Pure functions of their arguments. Must not know: where the arguments come from.
+//! These are pure functions, which do not know where their arguments come from.
 
 use sha1::{Digest, Sha1};
 

@@ -1,8 +1,28 @@
 //! One member of a cluster, and the [`Handle`] through which the server uses it.
 //!
-//! `core` decides, `driver` carries out its effects, and `lifecycle` turns a data directory into a
-//! running member. [`transport`] and [`tls`] connect it to its peers. This crate does not serve
-//! HTTP or gRPC.
+//! The design separates decisions from I/O. `core` holds Raft, the state machine and all pending
+//! requests, and runs on one thread at a time. `driver` passes it inputs and carries out the
+//! effects that it returns.
+//!
+//! ```text
+//!  server ──▶ Handle ──▶ inbox ◀── peer messages, completed syncs
+//!                          │
+//!                          ▼        inputs
+//!                        driver ─────────────▶ core
+//!                         │  │  ◀─────────────  (Raft, state machine)
+//!                         │  │      effects
+//!                         │  └──▶ transport ──▶ peers
+//!                         └─────▶ disk thread ──▶ write-ahead log
+//! ```
+//!
+//! A write enters through the handle and is proposed by the leader. It commits when a quorum has
+//! synced it. The member that received the write responds after it has applied the entry. The
+//! driver drains the whole inbox at a time, so concurrent writes share one append and one sync.
+//!
+//! `lifecycle` turns a data directory into a running member. [`transport`] and [`tls`] connect the
+//! member to its peers. The member's clock, disk, network and threads come from
+//! `quorate_base::env`, so the simulator runs this same code. This crate does not serve HTTP or
+//! gRPC.
 
 pub mod auto_compaction;
 pub mod config;

@@ -1,9 +1,11 @@
-//! Everything that is counted, in one place: etcd's families by etcd's names where the thing
-//! exists here, ours under `quorate_`.
+//! All Prometheus metrics of a node.
 //!
-//! Counters on the hot path are resolved once and are then a single atomic addition. What is a
-//! picture of the state (leader, indexes, sizes) is set when somebody scrapes, not when it changes.
-//! Must not know: who scrapes and how, where the values come from.
+//! Metrics that have an equivalent in etcd use etcd's names. The others start with `quorate_`.
+//!
+//! Counters on the hot path resolve their labels once, so an update is a single atomic addition.
+//! Gauges that describe the current state, such as the leader, indexes and sizes, are set at scrape
+//! time instead of on every change. This module does not know where the values come from or how
+//! they are scraped.
 
 use family::gauge_vec;
 use prometheus::{Histogram, IntCounter, Registry, TextEncoder};
@@ -67,47 +69,47 @@ families! {
         grpc_sent: counter_vec "grpc_server_msg_sent_total" ["grpc_type", "grpc_service", "grpc_method"]
             "Messages sent to clients.";
         grpc_handling: histogram_vec "grpc_server_handling_seconds" ["grpc_type", "grpc_service", "grpc_method"] {0.005, 2.0, 12}
-            "Time from the beginning of a call to its end; with --metrics=extensive.";
+            "Duration of gRPC calls. Recorded only with --metrics=extensive.";
         pub hash_duration: histogram "etcd_mvcc_hash_duration_seconds" {0.01, 2.0, 15}
-            "Time to hash the whole history.";
+            "Time to hash the entire revision log.";
         pub range_duration: histogram_vec "etcd_server_range_duration_seconds" ["success"] {0.0001, 2.0, 20}
-            "Time from the arrival of a Range to its answer.";
+            "Duration of Range requests.";
         pub snapshot_duration: histogram "etcd_disk_backend_snapshot_duration_seconds" {0.01, 2.0, 17}
-            "Time that a client has taken to fetch a snapshot.";
+            "Time that a client took to download a snapshot.";
         pub defrag_duration: histogram "etcd_disk_backend_defrag_duration_seconds" {0.1, 2.0, 13}
-            "Calls of Defragment, which take no time.";
+            "Duration of Defragment calls, which return immediately.";
         _defrag_inflight: gauge "etcd_disk_defrag_inflight"
             "Always 0: space is reclaimed in the background.";
         pub put_bytes: gauge "etcd_debugging_mvcc_total_put_size_in_bytes"
-            "Bytes of keys and values in writes seen by this member.";
+            "Bytes of keys and values in puts seen by this member.";
         pub features: gauge_vec "etcd_server_feature_enabled" ["name", "stage"]
-            "1 for each of etcd's feature gates whose behaviour this member has.";
+            "1 for each etcd feature gate whose behavior this member implements.";
         pub stream_failures: counter_vec "etcd_network_server_stream_failures_total" ["Type", "API"]
-            "Messages of streams that could not be sent or received.";
+            "Stream messages that could not be sent or received.";
         pub hash_rev_duration: histogram "etcd_mvcc_hash_rev_duration_seconds" {0.01, 2.0, 15}
-            "Time to hash the history up to a revision.";
+            "Time to hash the revision log up to a revision.";
         request_duration: histogram_vec "etcd_server_request_duration_seconds" ["type", "success"] {0.001, 2.0, 14}
-            "Time from the arrival of a request to its answer.";
+            "Time from the arrival of a request to its response.";
         pub client_received_bytes: counter "etcd_network_client_grpc_received_bytes_total"
             "Payload bytes received from gRPC clients.";
         pub client_sent_bytes: counter "etcd_network_client_grpc_sent_bytes_total"
             "Payload bytes sent to gRPC clients.";
         pub client_requests: counter_vec "etcd_server_client_requests_total" ["type", "client_api_version"]
-            "Requests by kind of call and claimed API version.";
+            "Client requests by call type and by the API version that the client reports.";
         pub health_success: counter "etcd_server_health_success"
-            "Times /health said yes.";
+            "Successful /health checks.";
         pub health_failures: counter "etcd_server_health_failures"
-            "Times /health said no.";
+            "Failed /health checks.";
         pub healthcheck: gauge_vec "etcd_server_healthcheck" ["type", "name"]
-            "Newest outcome of a health check.";
+            "Latest result of each health check.";
         pub healthchecks: counter_vec "etcd_server_healthchecks_total" ["type", "name", "status"]
-            "Outcomes of health checks.";
+            "Health checks by result.";
         pub feature_level: gauge "quorate_feature_level"
-            "Feature level of the cluster, as this member knows it.";
+            "The cluster's feature level, as known to this member.";
         pub has_leader: gauge "etcd_server_has_leader"
             "1 while a leader is known.";
         pub is_leader: gauge "etcd_server_is_leader"
-            "1 while this member leads.";
+            "1 while this member is the leader.";
         pub is_learner: gauge "etcd_server_is_learner"
             "1 while this member is a learner.";
         /// Commit index; a gauge under a counter's name, as in etcd.
@@ -117,85 +119,86 @@ families! {
         pub proposals_applied: gauge "etcd_server_proposals_applied_total"
             "The applied index.";
         pub quota_bytes: gauge "etcd_server_quota_backend_bytes"
-            "Effective quota of the stored history.";
+            "Effective storage quota in bytes.";
         pub volume_size_bytes: gauge "quorate_volume_size_bytes"
-            "Size of the volume of the data directory.";
+            "Size of the data directory's volume in bytes.";
         pub volume_free_bytes: gauge "quorate_volume_free_bytes"
-            "Free bytes of the volume of the data directory.";
+            "Free bytes on the data directory's volume.";
         pub volume_reserve_bytes: gauge "quorate_volume_reserve_bytes"
-            "Free bytes of the volume below which writes are refused.";
+            "Reserved bytes on the volume. Writes are rejected when less than this is free.";
         pub settings_reloads: counter_vec "quorate_settings_reloads_total" ["result"]
-            "The settings file read again after a change.";
+            "Reloads of the settings file, by result.";
         pub server_id: gauge_vec "etcd_server_id" ["server_id"]
-            "1 for the ID of this member, in hexadecimal.";
+            "Always 1. The label is this member's ID in hexadecimal.";
         pub cluster_version: gauge_vec "etcd_cluster_version" ["cluster_version"]
-            "1 for the version of the cluster.";
+            "Always 1. The label is the cluster version.";
         pub db_total_bytes: gauge "etcd_mvcc_db_total_size_in_bytes"
-            "Size of the stored history.";
+            "Size of the revision log in bytes.";
         pub db_in_use_bytes: gauge "etcd_mvcc_db_total_size_in_use_in_bytes"
-            "The part of the stored history that is alive.";
+            "Bytes of the revision log that are in use.";
         pub keys: gauge "etcd_debugging_mvcc_keys_total"
-            "Keys alive.";
+            "Number of keys that currently exist.";
         pub current_revision: gauge "etcd_debugging_mvcc_current_revision"
-            "The store's revision.";
+            "Current revision of the store.";
         pub compact_revision: gauge "etcd_debugging_mvcc_compact_revision"
-            "Revision of the newest compaction.";
+            "Revision of the latest compaction.";
         pub range_ops: counter "etcd_mvcc_range_total"
-            "Reads of intervals seen by this member.";
+            "Range operations seen by this member.";
         pub put_ops: counter "etcd_mvcc_put_total"
-            "Writes of keys seen by this member.";
+            "Put operations seen by this member.";
         pub delete_ops: counter "etcd_mvcc_delete_total"
-            "Deletions of intervals seen by this member.";
+            "DeleteRange operations seen by this member.";
         pub leases_renewed: counter "etcd_debugging_lease_renewed_total"
-            "Keep-alives that this member has answered.";
+            "Lease keep-alives that this member has served.";
         pub alarms: gauge_vec "etcd_debugging_server_alarms" ["server_id", "alarm_type"]
-            "1 for each alarm that is raised.";
-        pub auth_revision: gauge "etcd_debugging_auth_revision" "Counts changes of users and roles.";
+            "1 for each active alarm.";
+        pub auth_revision: gauge "etcd_debugging_auth_revision"
+            "Current auth revision, which increases when users or roles change.";
         pub watch_streams: gauge "etcd_debugging_mvcc_watch_stream_total" "Open watch streams.";
         pub watchers: gauge "etcd_debugging_mvcc_watcher_total" "Watchers on all streams.";
         pub slow_watchers: gauge "etcd_debugging_mvcc_slow_watcher_total"
-            "Watchers that read from the history to catch up.";
+            "Watchers that are catching up from the revision log.";
         pub pending_events: gauge "etcd_debugging_mvcc_pending_events_total"
-            "Events that wait to be sent.";
+            "Events waiting to be sent to watchers.";
         pub events: counter "etcd_debugging_mvcc_events_total" "Events sent to watchers.";
         pub txn_ops: counter "etcd_mvcc_txn_total"
             "Transactions with more than one operation seen by this member.";
         pub connections: gauge "quorate_server_connections"
             "Open client connections.";
         pub plaintext_connections: gauge "quorate_server_plaintext_connections"
-            "Open client connections without TLS on a port that has it.";
+            "Open plaintext client connections on a port that also serves TLS.";
         pub flooding_connections: counter "quorate_server_flooding_connections_total"
-            "Client connections closed for a flood of HTTP/2 frames.";
+            "Client connections closed for sending a flood of HTTP/2 frames.";
         pub evictions: counter "quorate_server_evictions_total"
             "Stalled streams and connections closed because other clients needed their memory.";
         pub refused_connections: counter "quorate_server_refused_connections_total"
-            "Client connections refused because there was no room and nobody idle.";
+            "Client connections rejected at the connection limit because none was idle.";
         pub inflight_requests: gauge "quorate_server_inflight_requests"
-            "Client requests being answered.";
+            "Client requests in progress.";
         pub inflight_bytes: gauge "quorate_server_inflight_bytes"
-            "Bytes of client requests being received or answered.";
+            "Bytes of client requests that are being received or processed.";
         pub unsent_bytes: gauge "quorate_server_unsent_bytes"
-            "Bytes of answers being made, or not taken by their clients yet.";
+            "Bytes of responses that are being built or that clients have not read yet.";
         pub inbox_refused: counter "quorate_inbox_refused_total"
-            "Inputs refused because the inbox was full.";
+            "Requests rejected because the member's input queue was full.";
         pub refused_overload: counter "quorate_server_refused_overload_total"
-            "Requests refused because too many were under way.";
+            "Requests rejected because too many were in progress.";
         pub http_requests: counter_vec "quorate_http_requests_total" ["route", "status"]
             "HTTP requests other than gRPC.";
         pub raft_term: gauge "quorate_raft_term"
-            "Raft's term.";
+            "Current Raft term.";
         pub raft_last_index: gauge "quorate_raft_last_index"
-            "Last entry in the log.";
+            "Index of the last entry in the Raft log.";
         pub raft_durable_index: gauge "quorate_raft_durable_index"
-            "Last entry durable in the log here.";
+            "Index of the last Raft log entry that is durable on this member.";
         pub raft_role: gauge_vec "quorate_raft_role" ["role"]
-            "1 for what this member does.";
+            "1 for this member's current role.";
         pub raft_peer_matched: gauge_vec "quorate_raft_peer_matched_index" ["peer"]
-            "Durable index of a peer, on the leader.";
+            "Last log index known to be durable on each peer. Reported by the leader.";
         pub members: gauge_vec "quorate_members" ["role"]
             "Members by role.";
         pub incarnation: gauge "quorate_incarnation"
-            "Grows at every start of the node.";
+            "Incarnation number, which increases each time the node starts.";
     }
 }
 
@@ -254,7 +257,7 @@ impl Default for Metrics {
         gauge_vec(
             &registry,
             "quorate_build_info",
-            "1 for the version of Quorate that runs.",
+            "Always 1. The label is the running Quorate version.",
             &["version"],
         )
         .with_label_values(&[env!("CARGO_PKG_VERSION")])

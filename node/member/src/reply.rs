@@ -1,6 +1,6 @@
-//! Where an answer goes: back to whoever waits for it, once, from any thread.
+//! A one-time channel that returns a result from any thread to the caller that waits for it.
 //!
-//! Must not know: what is answered.
+//! It is independent of the type of the result.
 
 use tokio::sync::oneshot;
 

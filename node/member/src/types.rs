@@ -1,6 +1,7 @@
-//! What callers of the member say and hear: plain values, no channels, no locks.
+//! The requests, results and errors of the member's API, as plain values without channels or locks.
 //!
-//! Must not know: how a request travels, which thread answers it, HTTP or gRPC.
+//! These types do not depend on HTTP or gRPC, on how a request is delivered, or on which thread
+//! handles it.
 
 use crate::peer::Capabilities;
 use quorate_base::feature_level::FeatureLevel;
@@ -33,7 +34,7 @@ pub enum RequestError {
     #[error("too many requests")]
     TooManyRequests,
     /// The disk of the leader is nearly full, and the request adds data. Nothing was proposed.
-    #[error("the disk of the leader is nearly full")]
+    #[error("the leader's disk is nearly full")]
     NoSpace,
     /// The encoded request exceeds `--max-request-bytes`. Nothing was proposed.
     #[error("request is too large: {bytes} bytes, the limit is {bytes_max}")]
@@ -57,27 +58,27 @@ pub enum RequestError {
     Removed,
     /// The member is recovering lost data from the leader; see [`Phase::Repairing`].
     #[error(
-        "this member has lost data and is being repaired from the leader: ask another member, or \
-         try again"
+        "this member has lost data and is being repaired from the leader. Use another endpoint, or \
+         try again later"
     )]
     Repairing,
     /// A voter does not recognize this member's data directory; see [`Phase::Doubted`].
     #[error(
-        "another voter does not know the data directory of this member, which takes no part until \
-         most of the others have accepted or refused it: ask another member; start those that are \
-         down"
+        "this member is unavailable: a peer does not recognize its data directory, and a majority \
+         of the other voters has yet to verify it. Use another endpoint, and start any stopped \
+         members"
     )]
     Doubted,
     /// The data directory is an outdated copy or was recreated; see [`Phase::Stale`].
     #[error(
-        "the data directory of this member is an older copy, or a new one under an old ID: \
-         remove the member and add a new one with an empty directory"
+        "this member's data directory is an older copy, or a new directory under an existing \
+         member ID. Remove the member, and add a new one with an empty data directory"
     )]
     Stale,
     /// The cluster recovered from quorum loss without this member; see [`Phase::Fenced`].
     #[error(
-        "the data directory of this member is of epoch {epoch} and epoch {told} has begun: a lost \
-         quorum was recovered without this member, so it stays out"
+        "this member is fenced: its data directory is from epoch {epoch}, but the cluster \
+         recovered from quorum loss without it and is now in epoch {told}. Use another endpoint"
     )]
     Fenced {
         /// The epoch recorded in this member's data directory.
@@ -135,7 +136,7 @@ pub enum AdminError {
     #[error("member ID already exist")]
     MemberIdExists,
     /// The ID was a member's; IDs are never used twice.
-    #[error("this member ID was removed and never returns")]
+    #[error("this member ID was removed and cannot be reused")]
     MemberIdRemoved,
     /// Another member already uses one of the peer URLs.
     #[error("Peer URLs already exists")]

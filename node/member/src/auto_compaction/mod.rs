@@ -1,8 +1,10 @@
-//! Automatic compaction: the leader forgets old revisions, by time or by number, as etcd does.
+//! Automatic compaction. As in etcd, the leader compacts old revisions by age or by count.
 //!
-//! [`schedule`] decides; this file looks at the member, proposes what was decided, like any
-//! client, and waits. The settings may change at any time and take effect at once.
-//! Assumes nothing about who leads. Must not know: the log, the network, where settings come from.
+//! [`schedule`] makes the decisions. This file polls the member, proposes each compaction as a
+//! client would, and waits. The settings can change at any time and take effect immediately.
+//!
+//! The compactor makes no assumption about which member is the leader. It does not depend on the
+//! log, the network or the source of the settings.
 
 pub mod schedule;
 #[cfg(test)]
@@ -134,7 +136,7 @@ impl AutoCompactor {
                 %settings,
                 ?took,
                 %error,
-                "failed auto compaction; it is tried again at the next look"
+                "failed auto compaction; will retry"
             ),
         }
     }

@@ -1,10 +1,13 @@
-//! When to compact, and at which revision: facts in, decisions out.
+//! Decides when to compact, and at which revision.
 //!
-//! PURE. Every member samples its own revision, so that a new leader goes on where the last one
-//! was; only the leader compacts. Samples are facts, "at this time the store was at this revision",
-//! and stay true whatever the settings become.
-//! Must not know: clocks, the member, how a compaction is proposed.
-//! Caveat: samples are not durable. After a restart nothing is compacted until one is old enough.
+//! Only the leader compacts, but every member samples its own revision, so that a new leader
+//! continues where the previous one stopped. A sample records the store's revision at a point in
+//! time, so it stays valid when the settings change.
+//!
+//! This module is pure. It does not read a clock, access the member or propose anything.
+//!
+//! Caveat: samples are not durable. After a restart, nothing is compacted until a sample is old
+//! enough.
 
 use crate::config::AutoCompaction;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! The compactor in front of a member of one.
+//! Tests the compactor against a single member.
 
 use super::*;
 use crate::testing::solo::Solo;

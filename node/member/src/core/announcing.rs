@@ -1,7 +1,8 @@
-//! In a run of writes, the news of a commit waits for the next message to the same follower.
+//! Delays commit notifications during a burst of writes, until the next message to each follower.
 //!
-//! That spares the follower a wake-up for each write. It is told at once when somebody there waits
-//! for a write or watches, and within milliseconds in any case. To Raft this is a slow network.
+//! This saves the follower one wake-up per write. A follower is notified immediately if one of its
+//! clients is waiting for a write or is watching, and within milliseconds otherwise. To Raft, the
+//! delay looks like network latency.
 
 use crate::core::batching::RUN_GAP_US;
 use crate::peer::PeerMessage;

@@ -1,7 +1,7 @@
-//! Applies what is committed: into the state machine in log order, each entry once, and answers who
-//! waits for it.
+//! Applies committed entries to the state machine, and completes the requests that wait for them.
 //!
-//! May assume: an entry comes here only when it is committed. Must not know: how it got there.
+//! Each entry is applied once, in log order. This module assumes that every entry it receives is
+//! committed, and does not know how the entry was replicated.
 
 use crate::core::Core;
 use quorate_kv::{Applied, Fatal, OpKind, RequestId, Response};
@@ -110,7 +110,7 @@ impl Core {
                 tracing::warn!(
                     unsynced_bytes,
                     waiting_bytes,
-                    "applying paused: the disk of the data directory is slower than the writes"
+                    "applying paused: the data directory's disk cannot keep up with the write rate"
                 );
             } else {
                 tracing::info!(waiting_bytes, "applying resumed");

@@ -1,7 +1,7 @@
-//! Committed entries that wait to be applied, with their sizes. Applying can pause while the state
-//! on disk catches up, so the backlog needs a bound.
+//! The committed entries that are waiting to be applied, and their sizes.
 //!
-//! Must not know: why applying pauses.
+//! Applying can pause while the state on disk catches up, so the backlog needs a limit. This module
+//! does not decide when to pause.
 
 use quorate_raft::{Entry, LogIndex, Payload};
 use std::collections::VecDeque;

@@ -1,12 +1,13 @@
-//! When a leader proposes: at once, unless company is near.
+//! Proposal batching. The leader proposes immediately, unless more proposals are expected soon.
 //!
-//! Each batch costs every member a sync and some messages, however small it is. What arrives while
-//! one is under way would mostly wait for these syncs anyway, so it waits here and shares the next.
-//! Where commits are slow, as between distant members, batches overlap instead.
+//! Each batch costs every member a sync and some messages, however small it is. A proposal that
+//! arrives while a batch is in flight would mostly wait for that batch's syncs anyway, so it waits
+//! here and joins the next batch. When commits are slow, as between distant members, batches
+//! overlap instead.
 //!
-//! Clients that have just been answered tend to ask again. So where there are several, the next
-//! batch waits until as many are back, but no longer than the commit took. One client never waits.
-//! Must not know: what is proposed.
+//! Clients that have just received a response tend to send another request. If there are several,
+//! the next batch waits until as many proposals have arrived, but no longer than the last commit
+//! took. A single client never waits. Batching does not depend on the contents of proposals.
 
 use quorate_raft::LogIndex;
 

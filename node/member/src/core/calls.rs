@@ -1,6 +1,7 @@
-//! Membership calls under way: those that this node took, and those that wait for it as the leader.
+//! Tracks pending membership calls: those that this node received, and those queued on it as
+//! leader.
 //!
-//! Must not know: what is done about them.
+//! This module only stores the calls. It does not execute them.
 
 use crate::core::input::AdminReply;
 use crate::peer::MemberRequest;

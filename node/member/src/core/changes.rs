@@ -1,8 +1,8 @@
-//! What a leader does about membership calls: etcd's rules, compare-and-set, the steps of a
-//! change, the transfer of leadership, and whether a member may stop.
+//! Executes membership calls on the leader.
 //!
-//! Checks come first and change nothing; then one proposal. Must not know: who asked, how answers
-//! travel.
+//! This covers etcd's rules, compare-and-set, the steps of a change, leadership transfer, and the
+//! check whether a member can stop. All checks run first and change nothing. Then the leader makes
+//! one proposal. This module does not know who made a call or how the response is delivered.
 
 use crate::core::Core;
 use crate::core::calls::Step;

@@ -1,8 +1,9 @@
-//! Members compare their states, and one that is outvoted raises `CORRUPT`.
+//! Compares state between members. A member that disagrees with the majority raises `CORRUPT`.
 //!
-//! Checksums find what a disk has changed. This finds members that are whole and yet differ: faulty
-//! memory, or a bug, had one apply an entry differently. The state's rolling digest is compared, so
-//! nothing is read for it. Must not know: what the digest covers.
+//! Checksums detect damage on disk. This check detects members whose files are intact but whose
+//! states differ, because faulty memory or a bug made one of them apply an entry differently.
+//! Members compare the state's rolling digest, so the check reads nothing from disk. It does not
+//! depend on what the digest covers.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
@@ -113,8 +114,8 @@ impl Core {
         if self.comparison.differing.insert(with) {
             tracing::error!(
                 peer = %MemberId(with),
-                "the state of this member differs from that of a peer. `quorate alarm list` names \
-                 who is outvoted: replace that member, which ends the alarm"
+                "this member's state differs from a peer's. Run `quorate alarm list` to see which \
+                 member disagrees with the majority, and replace that member to clear the alarm"
             );
         }
         let (voters, differing) = (&self.raft.membership().voters, &self.comparison.differing);

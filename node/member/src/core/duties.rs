@@ -1,7 +1,7 @@
-//! What a member does by itself as time passes, without being asked: it publishes its name and
-//! addresses, and as the leader it promotes learners that were added to vote.
+//! A member's periodic tasks.
 //!
-//! Called with every tick. Must not know: clocks.
+//! Every member publishes its name and addresses. The leader also promotes learners that were added
+//! to become voters. The tasks run on every tick and never read a clock.
 
 use crate::core::calls::{Origin, Requested};
 use crate::core::proposals::Waiter;

@@ -1,6 +1,6 @@
-//! What the core asks of its driver, and what it has counted.
+//! The effects that the core requests from its driver, and the counts that it reports for metrics.
 //!
-//! Must not know: how any of it is carried out.
+//! The core does not know how effects are carried out.
 
 use crate::peer::PeerMessage;
 use quorate_base::feature_level::FeatureLevel;

@@ -110,7 +110,7 @@ impl Core {
         let level = self.store.feature_level();
         if level > self.levels.current {
             if !self.levels.is_new_cluster {
-                tracing::info!(%level, "the feature level has risen; older versions cannot run");
+                tracing::info!(%level, "raised the feature level; older versions cannot run");
             }
             self.levels.current = level;
             self.levels.is_new_cluster = false;
@@ -188,7 +188,7 @@ impl Core {
             let why = match self.capabilities(id).filter(|_| is_connected) {
                 None => "is not connected. Start it, or remove it from the cluster".to_owned(),
                 Some(it) if it.max_level <= current && it.version == *own_version => {
-                    "has --max-feature-level. Restart it without that flag".to_owned()
+                    "was started with --max-feature-level. Restart it without that flag".to_owned()
                 }
                 Some(it) if it.max_level <= current => format!(
                     "runs version {} and supports levels up to {}. Upgrade it",

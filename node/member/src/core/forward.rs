@@ -1,9 +1,10 @@
-//! Proposals on their way to the log: our own, and those that followers hand to us.
+//! Forwards proposals to the leader, and appends local and forwarded proposals to the log.
 //!
-//! A follower's proposals name the term they are meant for and are proposed in no other. What it
-//! sends waits here only while the core has no room, up to a bound in number and bytes; beyond,
-//! the follower hears "busy", which is a definite no.
-//! May assume: commands of followers were checked on their way in (`sink`).
+//! A forwarded proposal specifies a term, and is never proposed in another one. It waits here only
+//! while Raft cannot accept more, up to a limit on count and bytes. Beyond that limit the follower
+//! gets a "busy" response, which guarantees that nothing was proposed.
+//!
+//! This module assumes that forwarded commands were validated on arrival (`sink`).
 
 use crate::core::Core;
 use crate::core::proposals::ForwardedProposal;
@@ -81,8 +82,8 @@ impl Core {
                 tracing::error!(
                     leader = %MemberId(leader),
                     refused = counters.len(),
-                    "the leader cannot read requests of this member, and has not proposed them: \
-                     one of the two runs another version or is faulty"
+                    "the leader could not decode requests from this member and did not propose \
+                     them: one of the two members runs a different version or is faulty"
                 );
                 RequestError::TooManyRequests
             }

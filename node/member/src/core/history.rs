@@ -1,11 +1,14 @@
-//! Damage in the history of a running member: it fetches the history anew, and keeps its vote.
+//! Replaces a damaged revision log while the member keeps running and voting.
 //!
-//! What it has promised stands in its log, which is whole. So the member goes on: it answers what
-//! can be read, refuses what cannot, and asks the leader for a snapshot, which then takes the place
-//! of the damaged history. Nobody is answered while that happens, so the leader sends one only
-//! while the others could do without this member, and to one member at a time. A leader hands its
-//! office over first. The only voter has nobody to ask.
-//! Must not know: which bytes are damaged, how a snapshot travels.
+//! Everything that the member has acknowledged is in its write-ahead log, which is intact. So the
+//! member serves the data that it can read, rejects requests for the rest, and asks the leader for
+//! a snapshot to replace the revision log.
+//!
+//! The member serves no requests during the replacement. The leader therefore sends a snapshot only
+//! if the cluster can spare the member, and to one member at a time. A damaged leader transfers
+//! leadership first. A sole voter has no source for a snapshot.
+//!
+//! This module does not know which bytes are damaged or how snapshots are transferred.
 
 use crate::core::Core;
 use crate::peer::PeerMessage;
@@ -32,7 +35,7 @@ impl Core {
             if self.healing.take().is_some() {
                 mark!("history: replaced while running");
                 self.counts.history_replaced += 1;
-                tracing::info!("the damaged history was replaced by that of the leader");
+                tracing::info!("replaced the damaged revision log with a snapshot from the leader");
             }
             return;
         };
@@ -41,15 +44,15 @@ impl Core {
             if is_alone {
                 tracing::error!(
                     damage,
-                    "the history of the only voter is damaged, and there is no other member to fetch \
-                     it from. What is whole is served, and nothing else. Restore a backup into an \
-                     empty directory"
+                    "the revision log is damaged, and this member is the only voter, so it cannot \
+                     fetch a copy. Only intact data is served. Restore a backup into an empty data \
+                     directory"
                 );
             } else {
                 tracing::error!(
                     damage,
-                    "the history of this member is damaged; it is fetched again from the leader. What \
-                     is whole is served meanwhile"
+                    "this member's revision log is damaged; fetching a copy from the leader. \
+                     Intact data is still served"
                 );
             }
         }
@@ -100,7 +103,7 @@ impl Core {
             Ok(CanStop { reason, .. }) => tracing::warn!(
                 member = %MemberId(by),
                 reason,
-                "a member asks for a snapshot in the place of its damaged history, and has to wait"
+                "delaying the snapshot that a member requested to replace its damaged revision log"
             ),
             // Whoever leads by now will be asked.
             Err(_) => {}

@@ -1,6 +1,6 @@
-//! All that the core is told, besides the time and what became of its effects.
+//! Every input to the core, other than the time and the results of its effects.
 //!
-//! Must not know: who produces an input.
+//! The core does not know who produces an input.
 
 use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
 use crate::reply::Reply;

@@ -1,6 +1,6 @@
-//! Handing leadership over, and whether a member may stop.
+//! Transfers leadership, and decides whether a member can stop without losing quorum.
 //!
-//! Must not know: who asked, how answers travel.
+//! This module does not know who made a request or how the response is delivered.
 
 use crate::core::calls::RunningTransfer;
 use crate::core::input::AdminReply;
@@ -134,7 +134,7 @@ impl Core {
         match self.raft.transfer_leadership(to, &mut self.out) {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(%error, "leadership is not handed over");
+                tracing::warn!(%error, "cannot transfer leadership");
                 false
             }
         }
@@ -151,7 +151,7 @@ impl Core {
         match self.raft.status().transferring_to {
             Some(to) if self.connected.contains_key(&to.0) => return false,
             Some(to) => {
-                tracing::info!(%to, "the successor has gone away");
+                tracing::info!(%to, "the target of the leadership transfer disconnected");
                 self.raft.abandon_transfer(&mut self.out);
             }
             None => {}

@@ -1,7 +1,8 @@
-//! When each lease ends, by the clock of this member.
+//! Tracks the deadline of each lease on this member's clock.
 //!
-//! Every member notes that when it applies what the log says of a lease, which is never earlier
-//! than it was true. Only the leader acts on it. Must not know: Raft, keys.
+//! Every member sets a deadline when it applies a log entry about the lease, which is never earlier
+//! than the event that the entry records. Only the leader acts on deadlines. This module does not
+//! depend on Raft or on keys.
 
 use quorate_kv::{Lease, LeaseId};
 use std::collections::{BTreeMap, BTreeSet};

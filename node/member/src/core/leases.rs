@@ -1,9 +1,11 @@
-//! The leader keeps the time of leases: it renews them without the log, and proposes their expiry.
-//! A follower hands it the questions that have gathered in one message.
+//! Renews and expires leases on the leader.
 //!
-//! An answer counts when a read barrier that began with its question is passed in the same term.
-//! Any later leader then takes over after the client's request came, and gives an active lease a
-//! whole TTL from there on.
+//! Renewals bypass the log, and expiries are proposed. A follower forwards its pending lease
+//! requests to the leader in one message.
+//!
+//! A response is valid once a read barrier that started with its request completes in the same
+//! term. Any later leader must then have taken over after the client's request arrived, and it
+//! gives each active lease a full TTL from that point.
 
 use crate::core::Core;
 use crate::core::input::LeaseReply;

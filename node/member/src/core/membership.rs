@@ -1,9 +1,11 @@
-//! Membership changes, leadership transfer and the question whether a member may stop.
+//! Handles calls that change the membership, transfer leadership, or ask whether a member can stop.
 //!
-//! A call is taken on any member, carried out on the leader one at a time, and answered when its
-//! effect is applied on the member that took it. With `expected` it is compare-and-set and
-//! idempotent: what is in force already counts as done, so it may be repeated after any failure.
-//! Without, it follows the rules of etcd. Must not know: HTTP, sockets, files.
+//! Any member accepts a call, and the leader executes calls one at a time. The member that accepted
+//! the call responds after it has applied the result.
+//!
+//! With `expected`, a call is an idempotent compare-and-set. A change that is already in effect
+//! counts as a success, so the caller can retry after any failure. Without `expected`, the call
+//! follows etcd's rules. This module does not depend on HTTP, sockets or files.
 
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
 use crate::core::Core;
@@ -66,8 +68,8 @@ impl Core {
             return Ok(());
         }
         Err(AdminError::Invalid(format!(
-            "this member takes part in epoch {}: a later one begins on a member that was started \
-             with --epoch of it, and in no other cluster. Nothing was changed",
+            "this member is running in epoch {}. To start a later epoch, restart it with --epoch \
+             set to that epoch, and send Recover with its cluster UUID. Nothing was changed",
             self.config.epoch
         )))
     }
@@ -434,13 +436,13 @@ fn check_urls(request: &MemberChange) -> Result<(), AdminError> {
     };
     if urls.len() > URLS_MAX {
         return Err(AdminError::Invalid(format!(
-            "{} peer URLs are given, and a member may have {URLS_MAX}; nothing was changed",
+            "{} peer URLs were given, but the limit is {URLS_MAX}; nothing was changed",
             urls.len()
         )));
     }
     if let Some(url) = urls.iter().find(|url| url.len() > URL_BYTES_MAX) {
         return Err(AdminError::Invalid(format!(
-            "a peer URL has {} bytes, and {URL_BYTES_MAX} are allowed; nothing was changed",
+            "a peer URL is {} bytes long, but the limit is {URL_BYTES_MAX}; nothing was changed",
             url.len()
         )));
     }
@@ -474,8 +476,9 @@ fn admin_error(refusal: CallRefusal, expected: Option<u64>) -> AdminError {
         CallRefusal::NotEnoughStarted => AdminError::NotEnoughStarted,
         CallRefusal::Unhealthy => AdminError::Unhealthy,
         CallRefusal::Invalid => AdminError::Invalid(
-            "the change would leave no voter, makes more members than a cluster can have, or names a \
-             member in an impossible way; read the membership and decide anew"
+            "invalid membership change: it would leave no voter, exceed the maximum cluster size, \
+             or use an invalid or duplicate member ID. Check the member list and correct the \
+             request"
                 .to_owned(),
         ),
     }

@@ -26,7 +26,10 @@ impl MessageFilter {
             let agreed = others.iter().filter(|id| self.far_ahead.contains(id));
             // Whoever knows nobody yet has no term of its own.
             let most = others.is_empty() || agreed.count() > others.len() / 2;
-            (!most).then_some("its term is far ahead of ours, and most others know no such term")
+            (!most).then_some(
+                "its term is far ahead of this member's, and a majority of the other voters has \
+                 not reported such a term",
+            )
         };
         let Some(why) = why else {
             return true;
@@ -34,7 +37,7 @@ impl MessageFilter {
         let from = envelope.from;
         // It may come again and again.
         if self.last_dropped.replace((from, why)) != Some((from, why)) {
-            tracing::error!(peer = %from, why, "a message of a peer is not believed");
+            tracing::error!(peer = %from, why, "dropped an invalid message from a peer");
         }
         false
     }

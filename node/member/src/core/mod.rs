@@ -1,9 +1,16 @@
 //! The single-threaded core of a member: it receives inputs and the time, and returns effects.
 //!
 //! The driver passes in inputs and ticks, ends the turn, and carries out the effects in order:
-//! writes to the log, then messages, then applying. The core starts no thread, opens no socket and
-//! reads no clock. It is not a pure function, because it owns the state machine, which reads the
-//! disk, and it completes requests through channels.
+//! writes to the log, then messages, then applying. Requests take these paths through the core:
+//!
+//! ```text
+//! write ─▶ proposals ─▶ forward ─▶ Raft commits ─▶ backlog ─▶ apply ─▶ response
+//! read ──▶ reads ─▶ Raft confirms a read floor ─▶ apply reaches it ─▶ response
+//! ```
+//!
+//! The core starts no thread, opens no socket and reads no clock. It is not a pure function,
+//! because it owns the state machine, which reads the disk, and it completes requests through
+//! channels.
 //!
 //! Start with `input` and `effects`. `proposals`, `reads`, `calls` and `backlog` hold pending work.
 

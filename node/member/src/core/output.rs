@@ -1,8 +1,8 @@
-//! What becomes of Raft's [`Output`]: effects for the driver, answers to reads, and log lines.
+//! Converts Raft's [`Output`] into effects for the driver, read results and log messages.
 //!
-//! `collect` takes everything out of an `Output`, field by field, without `..`: a new field does
-//! not compile until somebody decides what becomes of it. What depends on a sync waits here until
-//! the driver reports it. Must not know: how bytes reach disk or peers.
+//! `collect` destructures `Output` without `..`, so a new field does not compile until it is
+//! handled. Anything that depends on a sync is held until the driver reports that sync. This module
+//! does not know how data reaches the disk or the peers.
 
 use crate::core::Core;
 use crate::core::effects::Effects;
@@ -109,26 +109,28 @@ impl Core {
             }
             Notice::LeaderChanged { leader, term } => {
                 match leader {
-                    Some(leader) => tracing::info!(%leader, %term, "leader"),
+                    Some(leader) => tracing::info!(%leader, %term, "leader elected"),
                     None => tracing::info!(%term, "no leader"),
                 }
                 self.leader.changed(self.time.ms());
                 self.transfer_observed(*leader);
             }
             Notice::TransferAborted { to } => {
-                tracing::warn!(%to, "leadership transfer given up");
+                tracing::warn!(%to, "leadership transfer aborted");
                 self.transfer_aborted();
             }
             Notice::VoteRefused { candidate, why } => {
-                tracing::debug!(%candidate, ?why, "vote refused");
+                tracing::debug!(%candidate, ?why, "vote rejected");
             }
             Notice::MembershipChanged { index, rolled_back } => {
-                tracing::info!(%index, rolled_back, "membership in force");
+                tracing::info!(%index, rolled_back, "membership changed");
                 self.was_voter |= self.votes();
                 self.effects.peers_changed = true;
             }
-            Notice::LogCut { from } => tracing::info!(%from, "conflicting end of the log cut"),
-            Notice::MessageIgnored { from, what } => tracing::debug!(%from, what, "ignored"),
+            Notice::LogCut { from } => tracing::info!(%from, "truncated conflicting log entries"),
+            Notice::MessageIgnored { from, what } => {
+                tracing::debug!(%from, what, "ignored a Raft message");
+            }
             Notice::SnapshotInstalled { last } => tracing::info!(%last, "snapshot installed"),
         }
     }

@@ -1,11 +1,12 @@
-//! Proposals on their way to the log: those of this node's clients, by their counter, and those
-//! that followers have handed to it.
+//! Tracks pending proposals: those of local clients, by counter, and those that followers
+//! forwarded.
 //!
-//! A proposal is *unsent*, or *sent in a term*. Log entries of one term are never created in a
-//! later one, and a follower's proposals name the term they are meant for: so when an entry of a
-//! newer term is applied here, everything sent in an older term and not applied yet will never be.
-//! It is a definite "no", and may be proposed again without any risk of a second execution (N4).
-//! Must not know: Raft's rules beyond that, sockets.
+//! A proposal is either *unsent* or *sent in a term*. Entries of a term are never created in a
+//! later term, and a forwarded proposal specifies its term. So once this member applies an entry of
+//! a newer term, a proposal that was sent in an older term and is not applied yet never will be. It
+//! can be proposed again with no risk of executing twice (N4).
+//!
+//! This module relies on no other rule of Raft, and uses no sockets.
 
 use crate::core::input::ProposeReply;
 use crate::types::RequestError;

@@ -1,7 +1,7 @@
-//! Reads of this node, by the round that confirms them.
+//! Tracks this node's linearizable reads, grouped by the ReadIndex round that confirms them.
 //!
-//! All that wait share the next round. A confirmed read waits until the state machine has reached
-//! the round's floor. Must not know: Raft's rules, sockets.
+//! All waiting reads share the next round. A confirmed read then waits until the state machine has
+//! reached the round's read floor. This module does not depend on Raft's rules or on sockets.
 
 use crate::core::input::ReadReply;
 use crate::types::RequestError;
@@ -200,7 +200,7 @@ mod tests {
         let _answers: Vec<_> = (0..3).map(|_| read(&mut reads)).collect();
         let round = reads.next_round().unwrap();
         assert_eq!(reads.begin(round, 0), 3);
-        assert!(reads.next_round().is_none(), "nobody waits");
+        assert!(reads.next_round().is_none(), "no read is waiting");
         let more = (1..READ_ROUNDS_MAX).map(|_| {
             let answer = read(&mut reads);
             let round = reads.next_round().unwrap();

@@ -1,15 +1,16 @@
-//! What other members say against this one, and what follows: go on, take no part for now, or stay
-//! out for good.
+//! Handles peers' rejections of this member, which then continues, pauses, or stops permanently.
 //!
-//! Peers may lie, and without TLS anybody may pass for one at an address that somebody has put into
-//! the membership. So nothing durable follows from the word of a minority, nor does a minority end
-//! the service. Two things need no majority: a seal proves by itself that a later start of this
-//! directory was seen ([`OwnIncarnation`]), and the log tells a member of its own removal.
+//! Peers can lie. Without TLS, any process at an address in the membership can pose as a peer. So a
+//! report from a minority has no durable effect and cannot shut the member down. Two kinds of
+//! evidence need no majority: a seal proves that a later start of this data directory was seen
+//! ([`OwnIncarnation`]), and the log tells a member of its own removal.
 //!
-//! A directory that is unknown to some may be a new one under an old ID, which has forgotten what
-//! its member promised (N9). Until a majority of the others has accepted it, the member neither
-//! speaks to its peers nor listens: for them it is cut off, which Raft is made for.
-//! Must not know: how the others are asked.
+//! A data directory that some peers do not recognize may be a new one under an existing ID, which
+//! has lost that member's votes and acknowledgments (N9). Until a majority of the other voters
+//! accepts it, the member neither sends messages to its peers nor processes theirs. To them it
+//! looks partitioned, which Raft tolerates.
+//!
+//! This module does not know how the peers are queried.
 //!
 //! [`OwnIncarnation`]: quorate_base::incarnation::OwnIncarnation
 
@@ -65,7 +66,7 @@ impl Core {
         };
         self.connected.remove(&by);
         if self.refusals.by_peer.insert(by, said) != Some(said) {
-            tracing::warn!(by = %MemberId(by), reason = %why, "a peer refuses this member");
+            tracing::warn!(by = %MemberId(by), reason = %why, "a peer rejected this member");
         }
         self.weigh_refusals();
     }
@@ -96,21 +97,27 @@ impl Core {
         self.refusals.verdict = verdict;
         mark!("life: doubted by a peer", verdict == Verdict::StayOut);
         match verdict {
-            Verdict::TakePart => tracing::info!("this member takes part again"),
+            Verdict::TakePart => {
+                tracing::info!("this member is participating in the cluster again")
+            }
             Verdict::StayOut => tracing::error!(
                 refused_by = %self.refusals.peers(),
-                "another voter knows another data directory under the ID of this member. It takes no \
-                 part until a majority of the other voters has accepted or refused this one: start \
-                 those that are down. If its disk was wiped, remove this member and add a new one"
+                "another voter knows this member ID with a different data directory. This member \
+                 is unavailable until a majority of the other voters accepts or rejects its \
+                 directory. Start any stopped members. If its disk was wiped, remove this member \
+                 and add a new one"
             ),
             Verdict::Removed => {
-                tracing::warn!("most of the other voters say that this member was removed");
+                tracing::warn!(
+                    "a majority of the other voters reports that this member was removed"
+                );
                 mark!("life: peers tell of its removal");
                 self.removed = true;
             }
             Verdict::Stale => tracing::error!(
                 refused_by = %self.refusals.peers(),
-                "the other voters know a later start, or another data directory, of this member"
+                "this member is stale: the other voters have seen a later start of it, or a \
+                 different data directory under its ID"
             ),
         }
     }

@@ -1,10 +1,13 @@
-//! A running member that has lost a part of its log or its state: without a vote, its answers count
-//! toward no quorum ([`Repair`]), and it serves nothing.
+//! Repairs a running member that has lost part of its log or state.
 //!
-//! The leader sends entries or a snapshot. The repair has ended when an entry that this life of the
-//! member has proposed itself is applied and durable here: the leader appended it after the start,
-//! so that all that was ever acknowledged, and still matters, stands before it.
-//! Must not know: which bytes are damaged, how entries travel.
+//! During a repair the member does not vote, its responses count toward no quorum ([`Repair`]), and
+//! it serves no requests. The leader sends it entries or a snapshot.
+//!
+//! The repair is complete when an entry that the member proposed since its current start is applied
+//! and durable locally. The leader appended that entry after the start, so every entry that the
+//! member ever acknowledged, and that still matters, precedes it.
+//!
+//! This module does not know which bytes are damaged or how entries are transferred.
 //!
 //! [`Repair`]: quorate_raft::Repair
 
@@ -49,8 +52,8 @@ impl Core {
         let contained = self.is_repairing() && entry.id.index <= applied.index;
         assert!(
             !contained || entry.id.index < applied.index || entry.id == applied,
-            "entry {} is committed, and the state machine ends with {applied}: one of the two has \
-             lost its data",
+            "entry {} is committed, but the state machine ends at {applied}: this member or the \
+             leader has lost data",
             entry.id
         );
         contained

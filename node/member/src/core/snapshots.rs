@@ -1,7 +1,8 @@
-//! Snapshots, as far as they are a matter of Raft: what one says about itself, whether one that has
-//! arrived is taken, and what follows when its state is there.
+//! The Raft side of snapshots.
 //!
-//! Must not know: how a snapshot travels, what lies on the disk.
+//! This module builds a snapshot's metadata, decides whether to accept an incoming snapshot, and
+//! updates the core once its state is installed. It does not know how snapshots are transferred or
+//! stored.
 
 use crate::core::Core;
 use quorate_kv::{self as kv, Fatal};

@@ -1,7 +1,7 @@
-//! What follows from what the other voters say against this member: go on, take no part for now, or
-//! stay out for good.
+//! Decides from the other voters' rejections whether this member continues, pauses, or stops
+//! permanently.
 //!
-//! Pure. Must not know: how the others are asked.
+//! This module is pure, and does not know how the voters are queried.
 
 /// What another voter says when this member dials the address where that voter is known to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ mod tests {
         use Verdict::{Stale, StayOut, TakePart};
         let cases: [(&str, &[Said], Verdict); 17] = [
             ("alone", &[], TakePart),
-            ("nobody speaks", &[Nothing, Nothing], TakePart),
+            ("no voter responds", &[Nothing, Nothing], TakePart),
             ("two of three: removed", &[Removed], Verdict::Removed),
             ("one of two: removed", &[Removed, Nothing], TakePart),
             ("both: removed", &[Removed, Removed], Verdict::Removed),

@@ -1,8 +1,8 @@
-//! Where the member stands, as values for callers: status, membership, peers.
+//! Read-only views of the member for callers: status, membership and peers.
 //!
-//! Members are shown as applied, so the index that a caller hands back with a change is that of the
-//! entry that brought them: who has not seen a later membership must not change it. Reads only;
-//! decides nothing.
+//! The views show the applied membership, with the index of the entry that introduced it. A caller
+//! passes that index back with a change, so a caller that has not seen a later membership cannot
+//! change it. This module makes no decisions.
 
 use crate::core::Core;
 use crate::types::{MemberStatus, MembershipView, PeerView, Phase, Role};

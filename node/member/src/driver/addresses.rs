@@ -1,13 +1,15 @@
-//! Whether a data directory is that of the member that this node is told to be.
+//! Checks that a data directory belongs to the member that this node is configured to be.
 //!
-//! Pure. Must not know: when that is asked.
+//! The check is pure. The caller decides when to run it.
 
 use quorate_kv as kv;
 
 /// The directory belongs to another member than the flags describe.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the data directory belongs to member {found:x}, whose peer URLs are {theirs:?}, but this node is told to be reached at {ours:?}, which are those of member {other:x}: two directories were exchanged. Put them back; nothing was changed"
+    "the data directory belongs to member {found:x} with peer URLs {theirs:?}, but this node \
+     advertises {ours:?}, the peer URLs of member {other:x}. Two data directories were swapped. \
+     Swap them back; nothing was changed"
 )]
 pub struct SwappedDirectory {
     pub found: u64,

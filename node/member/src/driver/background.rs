@@ -1,6 +1,6 @@
-//! A thread that works in steps and rests in between.
+//! A background thread that works in steps and sleeps between them.
 //!
-//! Must not know: what it works on.
+//! It is independent of the work that it runs.
 
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::{Thread, spawn};

@@ -1,6 +1,6 @@
-//! The thread that compacts in the background, with a budget: it works a fraction of the time.
+//! The background compaction thread, which is throttled to a fraction of the time.
 //!
-//! Must not know: what is compacted, what clients see (nothing they see depends on it).
+//! It does not know what is compacted. Nothing that clients see depends on its progress.
 
 use crate::driver::background::BackgroundThread;
 use crate::driver::event::Event;
@@ -43,7 +43,7 @@ pub fn start(
                 return None;
             }
             Err(error) => {
-                tracing::warn!(%error, "compaction is tried again later");
+                tracing::warn!(%error, "compaction failed; will retry");
                 IDLE
             }
         };

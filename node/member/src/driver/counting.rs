@@ -1,7 +1,6 @@
-//! What a turn is counted as: applying under a stopwatch, and what the core has noted for the
-//! metrics.
+//! Records the metrics of a turn: the time spent applying entries, and the core's counts.
 //!
-//! Must not know: Raft's rules, who scrapes.
+//! This module does not depend on Raft's rules or on how metrics are scraped.
 
 use crate::driver::{Driver, Ended};
 use crate::metrics::ApplyOp;
@@ -32,7 +31,10 @@ impl Driver {
         self.shared.applied.notify_one();
         let took_ms = (self.shared.clock.monotonic_ns() - began_ns) / 1_000_000;
         if took_ms > self.core.config().slow_apply_ms {
-            tracing::warn!(took_ms, "applying took long; see --warning-apply-duration");
+            tracing::warn!(
+                took_ms,
+                "applying entries took longer than --warning-apply-duration"
+            );
             self.metrics.member.slow_apply.inc();
         }
         Ok(more)

@@ -1,8 +1,10 @@
-//! The thread that owns the log on disk: takes all that is queued, writes once, syncs once.
+//! The thread that owns the write-ahead log. It drains its queue, writes once and syncs once.
 //!
-//! While a sync runs, whatever the member asks for next gathers in the queue and shares the next
-//! one. Any error ends the process (W6): there is no way to go on from an unknown log.
-//! Must not know: Raft, who waits for the completion.
+//! Jobs that arrive during a sync are queued and share the next sync. A failed write or sync
+//! terminates the process (W6), because the member cannot continue from a log in an unknown state.
+//! The exception is a lack of space before anything was written, which is retried.
+//!
+//! This module does not depend on Raft, and does not know who waits for a completion.
 
 use crate::driver::event::Event;
 use crate::driver::inbox::Inbox;
@@ -156,7 +158,10 @@ impl DiskThread {
         if let Some(thread) = self.thread.take()
             && !thread.join_within(STOP_WAIT)
         {
-            tracing::error!("the disk hangs; what waits to be synced was never acknowledged");
+            tracing::error!(
+                "timed out waiting for the disk during shutdown; the unsynced writes were never \
+                 acknowledged"
+            );
         }
     }
 }
@@ -182,7 +187,7 @@ impl Drop for Owner {
     fn drop(&mut self) {
         drop(self.queue.close());
         if std::thread::panicking() {
-            let reason = "the disk thread has panicked; start the member again".to_owned();
+            let reason = "the disk thread panicked; restart the member".to_owned();
             // The member has gone when it is torn down.
             let _ = self.completions.inbox.push_always(Event::Failed(reason));
         }
@@ -334,7 +339,11 @@ impl Owner {
             match write(&mut self.wal) {
                 Err(error @ Error::NoSpace { .. }) => {
                     if !self.lacks_room.swap(true, Ordering::Relaxed) {
-                        tracing::error!(%error, "the log waits for space");
+                        tracing::error!(
+                            %error,
+                            "the write-ahead log is waiting for free disk space. Enlarge the \
+                             volume or free space on it"
+                        );
                     }
                     mark!("log: waits for space");
                     sleep(NO_SPACE_WAIT);
@@ -392,7 +401,10 @@ mod tests {
         assert!(matches!(inputs[..], [Event::Failed(_)]));
         let (told, done) = Reply::channel();
         thread.push(DiskJob::Barrier(told));
-        assert!(wait(done).is_err(), "it is told that nobody will do it");
+        assert!(
+            wait(done).is_err(),
+            "the sender learns that the job will not run"
+        );
         thread.stop();
     }
 }

@@ -1,4 +1,4 @@
-//! How the life of a running member ends.
+//! The reasons why a running member exits.
 
 use crate::driver::addresses::SwappedDirectory;
 

@@ -1,6 +1,6 @@
-//! All that can wake a member, as one closed list.
+//! Every event that can wake a member, as one enum.
 //!
-//! Must not know: who produces an event.
+//! The driver does not know who produces an event.
 
 use crate::core::input::Input;
 use crate::driver::room::Held;

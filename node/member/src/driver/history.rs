@@ -1,7 +1,7 @@
-//! Where the state machine's history lies in the data directory, and what becomes of one that is
-//! damaged: it is set aside until there is a whole one again.
+//! Locates the revision log in the data directory, and moves a damaged one aside.
 //!
-//! Must not know: what the history contains, why it is given up.
+//! The damaged copy is kept until an intact one exists again. This module does not know what the
+//! revision log contains or why it is abandoned.
 
 use crate::transport::Local;
 use quorate_base::env::Disk;
@@ -49,7 +49,7 @@ fn set_aside(disk: &dyn Disk) -> io::Result<()> {
 /// Removes a history that was set aside, once there is a good one. It only takes room.
 pub fn forget_damaged(disk: &dyn Disk) {
     if let Err(error) = remove_tree(disk, DAMAGED_HISTORY_DIR) {
-        tracing::warn!(%error, "the damaged history that was set aside cannot be removed");
+        tracing::warn!(%error, "cannot delete the damaged revision log that was moved aside");
     }
 }
 

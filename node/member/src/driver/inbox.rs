@@ -1,8 +1,8 @@
-//! The queue in front of a thread: a bounded double buffer that wakes its owner at most once.
+//! A thread's input queue: a bounded double buffer that wakes its owner at most once per batch.
 //!
-//! Producers push under a short lock; whoever takes swaps the whole buffer out. While that is under
-//! way no producer pays for a wake-up, so one turn serves all that arrived meanwhile.
-//! Must not know: what an input means.
+//! Producers push under a short lock, and the consumer swaps out the entire buffer. While the
+//! consumer is busy, producers do not pay for a wake-up, so one turn handles everything that
+//! arrived during the previous one. The queue does not interpret its items.
 
 use quorate_base::env::locks::{Condvar, Mutex, MutexGuard};
 use std::sync::Arc;

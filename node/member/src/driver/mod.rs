@@ -1,8 +1,22 @@
-//! The owner of a member: waits for events, runs turns of the core, carries out its effects in
-//! order.
+//! The driver, which runs a member's event loop and carries out the core's effects in order.
+//!
+//! One iteration of the loop is a *turn*:
+//!
+//! ```text
+//!   ┌─▶ drain the inbox, and pass the events and ticks to the core
+//!   │   carry out the effects ──▶ disk thread (write and sync)
+//!   │                         └─▶ peers (messages and snapshots)
+//!   │   apply committed entries
+//!   └── publish the status, then wait for the next event
+//! ```
 //!
 //! A turn costs one wake-up, one append for all proposals, one read round, and one write per peer.
-//! Must not know: Raft's rules, what commands mean.
+//! Slow work, such as syncing the log, transferring a snapshot or compacting, runs on other
+//! threads. A completed sync comes back through the inbox, and the core then releases the messages
+//! that were waiting for it.
+//!
+//! `turns` decides which thread runs a turn. The driver does not depend on Raft's rules or on what
+//! commands mean.
 
 pub mod addresses;
 mod background;
@@ -211,7 +225,10 @@ impl Driver {
         if stood_ns / 1_000_000 > self.core.config().election_ms {
             mark!("driver: wakes from a pause");
             let stood_ms = stood_ns / 1_000_000;
-            tracing::warn!(stood_ms, "this process did not run for a while");
+            tracing::warn!(
+                stood_ms,
+                "this process was paused for longer than the election timeout"
+            );
         }
         self.core.set_now_us(now_ns / 1000);
         self.core.set_unix_ms(self.shared.clock.unix_ms());
@@ -287,8 +304,7 @@ impl Driver {
         if let Some(failure) = self.core.store().log().failure() {
             mark!("history: stops after an error");
             return Err(Ended::Failed(format!(
-                "the history of this member does not become durable any more; start the member \
-                 again, which repairs it: {failure}"
+                "cannot write the revision log to disk; restart the member to repair it: {failure}"
             )));
         }
         self.watch_disk()
@@ -313,8 +329,8 @@ impl Driver {
         if hung_ms > STALL_MS_MAX.max(5 * election_ms) {
             mark!("driver: ends for a disk that hangs");
             return Err(Ended::Failed(format!(
-                "the log has not been synced for {stalled_ms} ms: the disk of the data directory \
-                 hangs; replace it, then start the member again"
+                "the write-ahead log has not been synced for {stalled_ms} ms: the data directory's \
+                 disk is not responding. Replace the disk, then restart the member"
             )));
         }
         let in_trouble = is_short || stalled_ms > election_ms;
@@ -324,7 +340,7 @@ impl Driver {
             tracing::error!(
                 stalled_ms,
                 is_short,
-                "the disk of this leader hangs or is nearly full; handing leadership over"
+                "this leader's disk is stalled or nearly full; transferring leadership"
             );
             self.core.hand_over();
         }
@@ -388,7 +404,7 @@ impl Driver {
         history::forget_damaged(&*self.history.disk);
         tracing::info!(
             applied = %self.core.applied(),
-            "repaired: this member is whole, votes and acknowledges again"
+            "repaired: this member votes and acknowledges writes again"
         );
         Ok(())
     }

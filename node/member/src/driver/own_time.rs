@@ -1,10 +1,11 @@
-//! The time that a member counts: the time in which it has run.
+//! A member's clock, which excludes the time during which its process was paused.
 //!
-//! A process can be stopped for minutes without noticing: by a signal, with its cgroup, with its
-//! machine. The clock goes on, and so whoever compares two readings of it blames the pause on
-//! others: on the disk, which could not report its sync, or on peers that were stopped as well.
-//! Everything that the member waits for is measured in this time instead.
-//! Must not know: what is waited for.
+//! A process can be paused for minutes without noticing: by a signal, with its cgroup, or with its
+//! machine. The system clock keeps running. Code that compares two readings would blame the pause
+//! on the disk, which could not report its sync, or on peers that were paused too. The member
+//! therefore measures all of its waits with this clock.
+//!
+//! The clock does not know what the member waits for.
 
 /// A clock that stands still while the process does.
 #[derive(Clone, Copy, Debug)]

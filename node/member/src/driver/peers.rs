@@ -1,6 +1,7 @@
-//! The peers of a running member: who is dialled and where, who hears us, and what is sent to them.
+//! Manages a running member's peers: which ones to dial and where, which are connected, and what to
+//! send to them.
 //!
-//! Must not know: what the messages say.
+//! This module does not interpret messages.
 
 use crate::driver::addresses::check_addresses;
 use crate::driver::{Driver, Ended};

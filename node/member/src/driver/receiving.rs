@@ -1,8 +1,8 @@
-//! A snapshot that arrives from a peer: its chunks go to the disk, and when all are there the
-//! driver hears of it.
+//! Writes the chunks of an incoming snapshot to disk, and notifies the driver when all have
+//! arrived.
 //!
-//! Runs on the thread of the connection. Must not know: how a snapshot travels, whether it is
-//! wanted.
+//! This code runs on the connection's thread. It does not know how a snapshot is transferred or
+//! whether the member needs it.
 
 use crate::driver::event::{Event, ReceivedSnapshot};
 use crate::driver::history::HISTORY_DIR;
@@ -77,7 +77,7 @@ impl IncomingSnapshot for Receiving {
             Ok(_) => Ok(()),
             // It stays on the list of what is missing.
             Err(error @ Error::ChunkRefused { .. }) => {
-                tracing::warn!(%error, "a chunk of a snapshot is asked for again");
+                tracing::warn!(%error, "rejected a snapshot chunk; requesting it again");
                 Ok(())
             }
             Err(error) => Err(TransferError::snapshot(error)),
@@ -131,12 +131,12 @@ fn check_position(
 ) -> Result<(), TransferError> {
     if decode_meta(in_manifest).as_ref() != Some(offered) {
         return Err(TransferError::Protocol(
-            "offer and manifest name different positions",
+            "the snapshot offer and its manifest specify different log positions",
         ));
     }
     if mark.applied != offered.last || mark.membership_index != offered.membership_index {
         return Err(TransferError::Protocol(
-            "the state in the snapshot stands elsewhere than the offer says",
+            "the snapshot's state is at a different log position than its offer specifies",
         ));
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! How many bytes of peers' messages may wait for the member: a member that is busy for seconds,
-//! with a snapshot or a slow disk, must not gather everything that its peers say meanwhile.
+//! Limits the bytes of peer messages that can be queued for the member.
 //!
-//! Must not know: what the messages say.
+//! A member can be busy for seconds with a snapshot or a slow disk, and must not buffer everything
+//! that its peers send during that time. This module does not interpret messages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

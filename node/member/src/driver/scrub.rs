@@ -1,6 +1,6 @@
-//! The thread that reads the stored history again, slowly, in search of damage.
+//! The scrub thread, which slowly rereads the revision log to detect damage.
 //!
-//! Must not know: what is done about damage (`core/history.rs`).
+//! `core/history.rs` decides what to do about damage.
 
 use crate::driver::background::BackgroundThread;
 use crate::metrics::Metrics;
@@ -45,7 +45,7 @@ pub fn start(
             // The history is replaced as a whole: there is no use in reading on.
             Err(error) if error.is_corrupt() => None,
             Err(error) => {
-                tracing::warn!(%error, "the history could not be read; it is tried again");
+                tracing::warn!(%error, "cannot read the revision log to verify it; will retry");
                 Some(IDLE)
             }
         }

@@ -1,6 +1,6 @@
-//! Sending the state of this member to a peer, on a thread of its own.
+//! Sends a snapshot of this member's state to a peer, on a dedicated thread.
 //!
-//! Must not know: who needs it, why.
+//! This module does not decide which peer needs a snapshot, or why.
 
 use crate::transport::{Local, SnapshotOffer, TransferError, send_snapshot};
 use quorate_base::codec::Codec;
@@ -88,7 +88,8 @@ impl Sending {
             looks += 1;
             if looks > DURABLE_LOOKS_MAX {
                 return Err(TransferError::Protocol(
-                    "our own state is not durable far enough",
+                    "timed out waiting for the local state to become durable up to the required \
+                     index",
                 ));
             }
             sleep(DURABLE_WAIT);
@@ -103,7 +104,7 @@ impl Sending {
         let snapshot = snapshot.map_err(TransferError::snapshot)?;
         if snapshot.mark().membership_index != meta.membership_index {
             return Err(TransferError::Protocol(
-                "the membership has changed meanwhile",
+                "the membership changed while the snapshot was being created",
             ));
         }
         *kept = Some(Taken {

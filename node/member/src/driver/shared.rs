@@ -1,6 +1,6 @@
-//! What the threads around a member share with its driver.
+//! The state that a member's driver shares with other threads.
 //!
-//! Must not know: what any of them does with it.
+//! This module does not know how those threads use it.
 
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;

@@ -1,7 +1,8 @@
-//! What transport's threads tell the member: messages, connections, and who may connect at all.
+//! The callbacks through which transport threads deliver messages, report connections, and ask
+//! whether a peer may connect.
 //!
-//! What a peer wants proposed is checked here, on the connection's own thread: the log must hold
-//! nothing that the members cannot apply. Must not know: what Raft's messages mean.
+//! Forwarded commands are validated here, on the connection's thread, because the log must not
+//! contain anything that members cannot apply. This module does not interpret Raft messages.
 
 use crate::core::input::Input;
 use crate::driver::event::Event;
@@ -115,8 +116,8 @@ impl PeerSink {
             tracing::error!(
                 peer = %MemberId(from),
                 %why,
-                "refused to propose a command of a peer: it runs another version or is faulty; \
-                 nothing was proposed"
+                "rejected a command that a peer forwarded: the peer runs a different version or is \
+                 faulty; nothing was proposed"
             );
         }
     }
@@ -213,7 +214,7 @@ impl Sink for PeerSink {
             Ok(PeerDecision::Refuse(why)) => why,
             Err(error) => {
                 mark!("peer: cannot be remembered");
-                tracing::error!(%error, "cannot remember the life of a peer");
+                tracing::error!(%error, "cannot record a peer's incarnation on disk");
                 return Err(HelloRefusal::Busy);
             }
         };
@@ -223,8 +224,8 @@ impl Sink for PeerSink {
             tracing::error!(
                 peer = %MemberId(peer),
                 %why,
-                "refused a caller under the name of a peer: its data directory is an older copy, a \
-                 second one, or a new one under an old ID; remove that member and add a new one"
+                "rejected a peer connection: its data directory is an older copy, a duplicate, or \
+                 a new directory under an existing member ID. Remove that member and add a new one"
             );
         }
         Err(match why {

@@ -1,11 +1,17 @@
-//! Snapshots, as far as they are the driver's: when one is sent, and how one that has arrived takes
-//! the place of what is here.
+//! The driver's side of snapshots: it starts sending them, and installs those that arrive.
 //!
-//! Installing is state first (durable, swapped atomically), log second, core third; a start after a
-//! crash in between ends it (D3, D8). A state that only takes the place of a damaged one leaves log
-//! and core as they are. Opening a state takes seconds when it has many keys: a thread does it, and
-//! the member goes on to answer its leader.
-//! Must not know: what a snapshot contains, how it travels.
+//! Installation has three steps:
+//!
+//! 1. The state is made durable and swapped in atomically.
+//! 2. The log is updated to start after the snapshot.
+//! 3. The core is updated.
+//!
+//! After a crash between these steps, the next start completes the installation (D3, D8). A
+//! snapshot that only replaces a damaged state leaves the log and the core unchanged.
+//!
+//! Opening a state with many keys takes seconds. A separate thread does it, so that the member
+//! keeps responding to its leader. This module does not know what a snapshot contains or how it is
+//! transferred.
 
 use crate::driver::background::BackgroundThread;
 use crate::driver::disk::DiskJob;
@@ -69,7 +75,7 @@ impl Driver {
                 let peer = MemberId(to);
                 tracing::info!(%peer, "sending a snapshot");
                 let outcome = sending.run().map_err(|error| {
-                    tracing::warn!(%peer, %error, "snapshot not sent");
+                    tracing::warn!(%peer, %error, "failed to send a snapshot");
                 });
                 // The node may have stopped meanwhile.
                 let _ = inbox.push_always(Event::SnapshotSent { to, outcome });
@@ -138,11 +144,14 @@ impl Driver {
     /// Begins to install a snapshot, if it is news.
     pub fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Ended> {
         // Whoever waited for the log here would serve nobody until there is room.
-        let full = self.disk.lacks_room().then_some("the log waits for space");
+        let full = self
+            .disk
+            .lacks_room()
+            .then_some("the write-ahead log is waiting for free disk space");
         let (from, term, meta) = (snapshot.from, snapshot.term, &snapshot.meta);
         let judged = self.core.judge_snapshot(from, term, meta);
         if let Err(why) = full.map_or(judged, Err) {
-            tracing::warn!(from = %MemberId(from), last = %meta.last, why, "not installed");
+            tracing::warn!(from = %MemberId(from), last = %meta.last, why, "rejected a snapshot");
             mark!("snapshot: refused on arrival");
             // A leader that has missed the end of an earlier transfer must hear that all of it is
             // here, or it sends the same snapshot for ever.
@@ -187,7 +196,7 @@ impl Driver {
             // They make room for those that come.
             drop(keys.take()?);
             if let Err(error) = receiver.install(&options) {
-                tracing::warn!(%error, "a snapshot could not be installed");
+                tracing::warn!(%error, "failed to install a snapshot");
             }
             let opened = kv::Store::open(Arc::clone(&disk), HISTORY_DIR, options);
             let opened = Box::new(opened.map(|(store, _)| store));
@@ -226,8 +235,8 @@ impl Driver {
         let caught_up = self.core.exchange_store(store, before, last);
         if !caught_up.map_err(|fatal| Ended::Failed(fatal.to_string()))? {
             return Err(Ended::Failed(
-                "the state on disk is older than the one that was in memory, and only the log on \
-                 disk has what it lacks; start the member again"
+                "the state on disk is older than the state that was in memory, and the missing \
+                 entries are only in the write-ahead log; restart the member to replay them"
                     .to_owned(),
             ));
         }
@@ -243,8 +252,8 @@ impl Driver {
                 .install_snapshot(from, term, exchange.meta.clone())
             {
                 return Err(Ended::Failed(format!(
-                    "the core refused the snapshot at {last} after its installation; start the \
-                     member again"
+                    "Raft rejected the snapshot at {last} after it was installed; restart the \
+                     member"
                 )));
             }
         }

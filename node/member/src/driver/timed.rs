@@ -1,7 +1,7 @@
-//! A disk whose syncs are timed: what the history takes to become durable, without the storage
-//! reading a clock.
+//! A disk wrapper that times syncs, so that storage code does not need a clock.
 //!
-//! Everything else is handed on as it is. Must not know: what is stored.
+//! It measures how long the revision log takes to become durable, and passes all other operations
+//! through. It does not know what is stored.
 
 use prometheus::Histogram;
 use quorate_base::env::{Clock, Disk, File, OpenMode, Space};

@@ -1,9 +1,11 @@
-//! Which snapshots are being sent, and when one that failed may be tried again.
+//! Tracks outgoing snapshot transfers, and when a failed one can be retried.
 //!
-//! A transfer that fails at once would otherwise begin anew with every heartbeat. The pause before
-//! the next try doubles up to a maximum; a transfer that succeeds ends it, and so does a peer that
-//! needs none for a while.
-//! Pure: time comes in. Must not know: what a snapshot is, threads, sockets.
+//! Without a backoff, a transfer that fails immediately would restart on every heartbeat. The delay
+//! doubles up to a maximum. It is reset when a transfer succeeds, or when the peer has not needed a
+//! snapshot for some time.
+//!
+//! This module is pure: the caller passes in the time. It does not depend on snapshots, threads or
+//! sockets.
 
 use std::collections::BTreeMap;
 

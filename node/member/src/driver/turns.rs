@@ -76,7 +76,7 @@ impl Running {
             return Err(ended);
         }
         if self.in_turn {
-            let why = "a turn of the member was never finished; start the member again";
+            let why = "an iteration of the member's event loop never finished; restart the member";
             return Err(Ended::Failed(why.to_owned()));
         }
         self.in_turn = true;
@@ -314,7 +314,7 @@ mod tests {
         guest.join().unwrap_err();
         turns.inbox.call();
         let Ended::Failed(why) = owner.join().unwrap() else {
-            panic!("the member goes on");
+            panic!("the member keeps running");
         };
         assert!(why.contains("never finished"), "{why}");
     }

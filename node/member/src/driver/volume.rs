@@ -1,9 +1,11 @@
-//! How full the disk of the data directory is, for whoever takes data in.
+//! Tracks the free space on the data directory's volume.
 //!
-//! Below a reserve nothing is taken that adds to the history: what is left is for deletions, for
-//! compaction and for what members do among themselves. It ends by itself when there is room again.
-//! Asked for every write, so the disk is looked at now and then only.
-//! Must not know: who asks, what is written.
+//! When less than a reserve is free, requests that grow the revision log are rejected. The reserve
+//! is for deletions, compaction and the members' internal writes. Writes resume automatically when
+//! space is available again.
+//!
+//! Every write checks this, so the disk is only polled periodically. This module does not know who
+//! is writing, or what.
 
 use quorate_base::env::{Clock, Disk, Space};
 use quorate_storage::space;
@@ -88,14 +90,14 @@ impl Volume {
             tracing::error!(
                 free_bytes,
                 total_bytes,
-                "the disk of the data directory is nearly full: writes are refused until there is \
-                 room. Enlarge the volume, or delete keys and compact"
+                "the data directory's disk is nearly full: writes are rejected until space is \
+                 available. Enlarge the volume, or delete keys and compact"
             );
         } else {
             tracing::info!(
                 free_bytes,
                 total_bytes,
-                "the disk of the data directory has room again: writes are taken"
+                "the data directory's disk has enough free space again: writes are accepted"
             );
         }
     }

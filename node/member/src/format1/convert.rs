@@ -84,7 +84,11 @@ fn convert_member(
     let history = format!("{dir}/{HISTORY_DIR}");
     let summary = write_history(disk, &history, options, &manifest)?;
     if !log.holds(summary.mark.applied) {
-        return Err(damaged(&**disk, "its log and its history do not fit together").into());
+        return Err(damaged(
+            &**disk,
+            "its write-ahead log and its revision log are inconsistent",
+        )
+        .into());
     }
     let (wal, id) = (format!("{dir}/{WAL_DIR}"), identity.directory_id);
     write_log(disk, &wal, WalOptions::new(id, identity.incarnation), &log)?;
@@ -93,8 +97,8 @@ fn convert_member(
         || !history_matches(disk, &history, options, &summary)?
     {
         return Err(LifecycleError::Failed(format!(
-            "the migrated copy of {} differs from the original, which is unchanged. Check the disk \
-             and the memory of this machine, then start the member again",
+            "the migrated copy of {} differs from the original, which is unchanged. Check this \
+             machine's disk and memory, then restart the member",
             disk.display("")
         )));
     }

@@ -176,8 +176,11 @@ fn a_crash_before_any_operation_of_the_migration_loses_nothing() {
 fn damage_is_rejected_and_the_directory_stays_as_it_is() {
     let old = old_disk();
     for (damaged, named) in [
-        (&[("wal/00000001.wal", 20)][..], "its log is damaged"),
-        (&[("wal/00000001.wal", 4200)], "its log is damaged"),
+        (
+            &[("wal/00000001.wal", 20)][..],
+            "write-ahead log is damaged",
+        ),
+        (&[("wal/00000001.wal", 4200)], "write-ahead log is damaged"),
         (&[("wal/vote", 33), ("wal/vote", 4096 + 33)], "wal/vote"),
         (&[("history/MANIFEST", 20)], "history/MANIFEST"),
         (&[("identity", 50), ("identity.copy", 50)], "identity file"),

@@ -117,7 +117,8 @@ pub fn read(disk: &dyn Disk, log_id: &[u8; 16]) -> Result<Log, Error> {
             .last()
             .is_some_and(|last| !last.is_sealed && (last.id, last.end) >= synced);
     let log = replay(segments).filter(|log| is_complete && log.last().term <= hard_state.term);
-    let log = log.ok_or_else(|| damaged(disk, "its log is damaged or is being repaired"))?;
+    let log =
+        log.ok_or_else(|| damaged(disk, "its write-ahead log is damaged or is being repaired"))?;
     Ok(Log { hard_state, ..log })
 }
 

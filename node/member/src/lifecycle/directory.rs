@@ -1,9 +1,8 @@
-//! The data directory of a member at its start: what is whole is opened, and what is lost is made
-//! good or refused.
+//! Opens a member's data directory at startup, and either repairs or rejects damaged data.
 //!
-//! It is decided here whether anybody could make up for a loss. With other voters the member
-//! repairs itself from the leader; the only voter halts, and nothing is changed.
-//! Must not know: which bytes are damaged, how entries travel.
+//! This module decides whether lost data can be recovered. If there are other voters, the member is
+//! repaired from the leader. A sole voter exits without changing anything. This module does not
+//! know which bytes are damaged or how entries are transferred.
 
 use crate::driver::history::{DAMAGED_HISTORY_DIR, HISTORY_DIR, forget_damaged, set_history_aside};
 use crate::driver::receiving::decode_meta;
@@ -98,8 +97,8 @@ impl Directory {
         }
         tracing::error!(
             damage,
-            "the log of this member is damaged; it neither votes nor acknowledges until the leader \
-             has sent again what is missing"
+            "this member's write-ahead log is damaged; it will not vote or acknowledge writes \
+             until the leader has resent the missing entries"
         );
         Ok(())
     }
@@ -127,7 +126,7 @@ impl Directory {
         let open = || kv::Store::open(Arc::clone(disk), HISTORY_DIR, options);
         let manifest_is_there = disk.exists(HISTORY_MANIFEST).unwrap_or(false);
         let damage = if base > LogIndex(0) && !manifest_is_there {
-            format!("there is no {}", disk.display(HISTORY_MANIFEST))
+            format!("{} is missing", disk.display(HISTORY_MANIFEST))
         } else {
             let opened = match open() {
                 // One read may fail that succeeds a moment later; giving the history up costs all
@@ -137,14 +136,14 @@ impl Directory {
             };
             match opened {
                 Ok((store, _)) if is_foreign(&self.identity, &store) => {
-                    format!("{} is that of another cluster", disk.display(HISTORY_DIR))
+                    format!("{} belongs to another cluster", disk.display(HISTORY_DIR))
                 }
                 Ok((store, opened)) if store.applied().index >= base => {
                     forget_damaged(&**disk);
                     return Ok((store, opened, false));
                 }
                 Ok((store, _)) => format!(
-                    "{} ends at entry {}, and the log begins behind {base}",
+                    "{} ends at entry {}, but the write-ahead log starts after entry {base}",
                     disk.display(HISTORY_DIR),
                     store.applied().index
                 ),
@@ -157,11 +156,15 @@ impl Directory {
             return Err(LifecycleError::SingleVoterWithoutState { damage });
         }
         mark!("history: rebuilt from the log", !lost);
-        let from = if lost { "a snapshot" } else { "the log" };
+        let from = if lost {
+            "a snapshot"
+        } else {
+            "the write-ahead log"
+        };
         tracing::error!(
             damage,
             aside = disk.display(DAMAGED_HISTORY_DIR),
-            "the history of this member is damaged; it is set aside and rebuilt from {from}"
+            "this member's revision log is damaged; moving it aside and rebuilding it from {from}"
         );
         set_history_aside(&**disk)?;
         let (store, opened) = open()?;
@@ -218,7 +221,9 @@ pub fn follow_snapshot(
     installed: &Installed,
 ) -> Result<(), LifecycleError> {
     let meta = decode_meta(&installed.meta).ok_or_else(|| {
-        LifecycleError::Failed("the installed snapshot has no readable position".to_owned())
+        LifecycleError::Failed(
+            "cannot decode the log position of the installed snapshot".to_owned(),
+        )
     })?;
     let base = recovered
         .base

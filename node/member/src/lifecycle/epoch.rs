@@ -1,8 +1,8 @@
-//! Epochs: which life of the cluster a directory belongs to, and how one begins the next alone.
+//! Determines which epoch of the cluster a data directory belongs to, and starts the next epoch.
 //!
-//! All that its log holds stays, committed or not: the log gets one more entry, a membership of
-//! this member alone, which is in force as soon as it stands there.
-//! Must not know: who decides that a quorum is lost.
+//! The member keeps every entry in its log, committed or not. It appends one more entry, a
+//! membership with itself as the only voter, which takes effect immediately. This module does not
+//! decide whether quorum is lost.
 
 use quorate_raft::{
     Entry, EntryId, HardState, LogIndex, Membership, Payload, Persist, PersistId, Term,
@@ -37,7 +37,8 @@ pub fn begin_epoch(
     tracing::warn!(
         member = %identity.member_id,
         epoch = identity.epoch,
-        "this member begins a new epoch alone; what only others held is lost"
+        "starting a new epoch with this member as the only voter; writes that only other members \
+         had are lost"
     );
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Why a node does not run (any more).
+//! The errors that prevent a member from starting or force it to stop.
 //!
-//! Must not know: what is done about it.
+//! The caller decides how to handle them.
 
 use crate::driver::addresses::SwappedDirectory;
 use crate::lifecycle::genesis::GenesisError;
@@ -23,12 +23,15 @@ pub enum LifecycleError {
     State(#[from] kv::Fatal),
     /// Raft cannot start because the log and the stored state are inconsistent.
     #[error(
-        "the log and the state of this member contradict each other: {0}. The member must not take part; remove it from the cluster and add a new one with an empty directory"
+        "this member's write-ahead log and state machine are inconsistent: {0}. Remove the member \
+         from the cluster, and add a new one with an empty data directory"
     )]
     Contradiction(StartError),
     /// A single voter with a damaged log has nobody to repair it from.
     #[error(
-        "the log of the only voter is damaged ({damage}), and there is no other member to repair it from. The log was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
+        "the write-ahead log is damaged ({damage}), and this member is the only voter, so it \
+         cannot be repaired. The log was not changed. Restore a backup into an empty data \
+         directory; `quorate wal inspect` shows what is left"
     )]
     SingleVoterDamaged {
         /// A description of the damage to the write-ahead log.
@@ -36,7 +39,10 @@ pub enum LifecycleError {
     },
     /// A single voter whose state machine is damaged, with a log that no longer has all of it.
     #[error(
-        "the history of the only voter is damaged ({damage}), there is no other member to fetch it from, and the log no longer reaches back to its beginning. The history was left as it is. Restore a backup into an empty directory; `quorate wal inspect` shows what is left"
+        "the revision log is damaged ({damage}), and this member is the only voter, so it cannot \
+         fetch a copy. The write-ahead log no longer has the entries to rebuild it. The revision \
+         log was not changed. Restore a backup into an empty data directory; `quorate wal inspect` \
+         shows what is left"
     )]
     SingleVoterWithoutState {
         /// A description of the damage to the revision log.

@@ -1,10 +1,11 @@
-//! How an empty directory becomes a member's, in an order that a crash may cut anywhere.
+//! Initializes an empty data directory for a member, in an order that is safe against crashes.
 //!
-//! A new cluster begins with one entry, the same bytes on every initial member: term 1, index 1,
-//! the first membership, with names and addresses as its command. It is committed by construction.
-//! A member that joins begins with an empty log. The identity is written last: until then the
-//! directory is unjoined, and what was written before is cleared by the next attempt.
-//! Must not know: who asked, sockets.
+//! A new cluster starts with one entry, at term 1 and index 1, which is identical on every initial
+//! member. It contains the first membership, and its command holds the names and addresses. It is
+//! committed by construction. A joining member starts with an empty log.
+//!
+//! The identity is written last. Until then the directory is unjoined, and the next attempt clears
+//! anything written earlier. This module does not know who made the request, and uses no sockets.
 
 use crate::config::InitialMember;
 use crate::driver::history::HISTORY_DIR;
@@ -39,7 +40,7 @@ pub enum GenesisError {
         name: String,
         peer_urls: Vec<String>,
     },
-    #[error("--initial-cluster names {what:?} twice; every member needs its own")]
+    #[error("--initial-cluster lists {what:?} twice; each peer URL must be unique")]
     ListedTwice { what: String },
 }
 

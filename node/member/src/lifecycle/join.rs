@@ -1,7 +1,8 @@
-//! How a node becomes a member that has been added to a running cluster: by `Join`, in an empty
-//! directory or in that of a removed member or of one whose epoch has ended, or by its flags.
+//! Joins a node to a running cluster, as a member that was already added to it.
 //!
-//! Must not know: who asked, HTTP, gRPC.
+//! A node joins through its flags or through a `Join` call. `Join` accepts an empty data directory,
+//! that of a removed member, or one from an earlier epoch. This module does not depend on the
+//! caller, HTTP or gRPC.
 
 use crate::driver::event::Event;
 use crate::driver::history::HISTORY_DIR;
@@ -28,8 +29,8 @@ impl Lifecycle {
         let (cluster_uuid, member_id) = (join.cluster_uuid, join.member_id);
         self.check_displaced(join)?;
         if !is_log_closed {
-            let text = "the log of the removed member still waits for its disk; try again when the \
-                        disk responds and has room, or restart this node";
+            let text = "the removed member's write-ahead log is still waiting for the disk; try \
+                        again when the disk responds and has free space, or restart this node";
             return Err(AdminError::Invalid(text.to_owned()));
         }
         let mut cluster = kv::ClusterInfo {
@@ -48,14 +49,15 @@ impl Lifecycle {
             };
             if theirs < self.config.epoch {
                 return Err(AdminError::Invalid(format!(
-                    "seed {seed:?} is of epoch {theirs}, which has ended: this node is told to take \
-                     part in epoch {}; ask a member of that one",
+                    "seed {seed:?} is in epoch {theirs}, which has ended, but this node is \
+                     configured for epoch {}; use a member of that epoch as the seed",
                     self.config.epoch
                 )));
             }
             if found.cluster.uuid != cluster_uuid {
                 return Err(AdminError::Invalid(format!(
-                    "seed {seed:?} belongs to another cluster; ask the members of the right one"
+                    "seed {seed:?} belongs to another cluster; use a member of the cluster to join \
+                     as the seed"
                 )));
             }
             if found.removed.contains(&member_id) {
@@ -64,8 +66,8 @@ impl Lifecycle {
             let known = found.members.get(&member_id);
             if known.is_some_and(kv::Member::has_started) {
                 return Err(AdminError::Invalid(format!(
-                    "member {member_id:x} has run before, with a data directory that is not this \
-                     one: remove it, add a new member, and join under the new ID"
+                    "member {member_id:x} has run before with a different data directory: remove \
+                     it, add a new member, and join with the new ID"
                 )));
             }
             if fenced.is_some_and(|old| found.removed.contains(&old)) {
@@ -80,7 +82,7 @@ impl Lifecycle {
             let invalid = |error: storage::Error| AdminError::Invalid(error.to_string());
             let parts = [WAL_DIR, HISTORY_DIR];
             let aside = self.dir.displace(old.member_id, &parts).map_err(invalid)?;
-            tracing::warn!(member = %old.member_id, aside, "a removed member's data is moved aside");
+            tracing::warn!(member = %old.member_id, aside, "moved the removed member's data aside");
         }
         self.become_member(&NewMember {
             cluster,
@@ -122,9 +124,9 @@ impl Lifecycle {
                         tracing::error!(
                             member = %MemberId(us.id),
                             ?ours,
-                            "the member with these peer URLs has run before, with a data directory \
-                             that is gone; remove it and add a new member: this empty directory \
-                             never takes its place"
+                            "the member with these peer URLs has run before with a different data \
+                             directory, and an empty directory cannot replace that one. Remove the \
+                             member and add a new one"
                         );
                     }
                     continue;
@@ -146,7 +148,8 @@ impl Lifecycle {
                 tracing::warn!(
                     asked = ?others,
                     ?ours,
-                    "no running member knows these peer URLs yet; add this member first"
+                    "no running member knows these peer URLs yet; add this member to the cluster \
+                     first"
                 );
             }
             self.shared

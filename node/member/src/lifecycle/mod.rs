@@ -1,9 +1,22 @@
-//! The life of a node: unjoined, joined, removed, stopped; and the thread that lives it.
+//! A node's lifecycle, from an empty data directory to a member that runs, stops or is removed.
 //!
-//! One thread owns the member through all phases. A node never decides by itself to form a
-//! cluster: an empty directory waits for `Bootstrap` or `Join`, or follows a static list that
-//! somebody has written into its flags. A removed member stays removed.
-//! Must not know: HTTP, gRPC.
+//! One thread owns the member through all phases. It picks the phase from the identity in the data
+//! directory:
+//!
+//! ```text
+//!             Bootstrap, Join or flags
+//!  Unjoined ──────────────────────────▶ Joined ──▶ Removed  (no longer a member)
+//!                                        ▲  │
+//!                       Recover or Join  │  └────▶ Stale    (an outdated directory)
+//!  Fenced ───────────────────────────────┘
+//!  (an earlier epoch)
+//! ```
+//!
+//! A node never decides on its own to form a cluster. An empty directory waits for `Bootstrap` or
+//! `Join`, or follows the static member list in its flags. Removal is permanent for a member ID:
+//! the node can only `Join` again as a new member.
+//!
+//! This module does not depend on HTTP or gRPC.
 
 pub mod directory;
 mod epoch;
@@ -143,7 +156,9 @@ impl Lifecycle {
                 Some(identity) => match self.run_member(identity)? {
                     Ended::Stopped => return Ok(()),
                     Ended::Removed => {
-                        tracing::warn!("this member was removed from its cluster and stays out");
+                        tracing::warn!(
+                            "this member was removed from its cluster and no longer participates"
+                        );
                         self.dir.mark_removed()?;
                         continue;
                     }
@@ -155,8 +170,8 @@ impl Lifecycle {
                     Ended::HistoryLost(reason) => {
                         set_history_aside(&*self.env.disk)?;
                         return Err(LifecycleError::Failed(format!(
-                            "{reason}. The history was set aside: start the member again, and it is \
-                             rebuilt with the help of the others"
+                            "{reason}. The revision log was moved aside; restart the member to \
+                             rebuild it from the other members"
                         )));
                     }
                     Ended::Swapped(error) => return Err(error.into()),
@@ -288,10 +303,11 @@ impl Lifecycle {
         tracing::error!(
             member = %identity.member_id,
             start = identity.incarnation,
-            "this data directory is refused: the other members know a later start of it, or \
-             another directory of this member, so it is an older copy or a new one under an old \
-             ID and never takes part again. Remove this member from the cluster and add a new one; \
-             start that with an empty data directory and --initial-cluster-state=existing"
+            "this data directory is stale and can never rejoin the cluster. The other members have \
+             seen a later start of it, or a different directory for this member, so it is an older \
+             copy or a new directory under an existing ID. Remove this member from the cluster and \
+             add a new one. Start the new member with an empty data directory and \
+             --initial-cluster-state=existing"
         );
         self.wait(&RequestError::Stale)
     }
@@ -311,7 +327,7 @@ impl Lifecycle {
 
     pub fn become_member(&mut self, new: &NewMember) -> Result<(), AdminError> {
         if new.member_id == 0 || new.cluster.uuid == [0; 16] {
-            let text = "member ID 0 and the zero UUID name nobody; choose random ones";
+            let text = "the member ID and the cluster UUID must not be zero; choose random values";
             return Err(AdminError::Invalid(text.to_owned()));
         }
         let urls = &self.config.advertise_peer_urls;

@@ -1,15 +1,20 @@
-//! Recovery from a lost quorum, by hand: data of an epoch that has ended stays out (*fenced*), and
-//! one member may be told to begin the next epoch alone.
+//! Manual recovery from quorum loss: data from an earlier epoch is *fenced*, and one member can
+//! start the next epoch alone.
 //!
-//! A node is told by `--epoch` which life of the cluster it is to take part in. A directory of an
-//! earlier one does not open its log: no vote, no campaign, no reads, and no peer hears of it.
-//! `Recover` makes such a directory the only member of the new epoch. All that its log holds stays,
-//! committed or not: the log gets one more entry, a membership of this member alone, which is in
-//! force as soon as it stands there. The identity comes first and says so (`recovering`), so that a
-//! crash in between is completed by the next start and never leaves a log that can elect itself in
-//! an epoch in which others still vote. Everybody else of the old membership counts as removed when
-//! that entry is applied.
-//! Must not know: who decides that a quorum is lost.
+//! `--epoch` tells a node which epoch of the cluster to participate in. A node with a data
+//! directory from an earlier epoch does not open its log. It does not vote, campaign, serve reads
+//! or contact peers.
+//!
+//! `Recover` makes such a node the only member of the new epoch. It keeps every entry in its log,
+//! committed or not. It appends a membership with itself as the only voter, which takes effect
+//! immediately. When that entry is applied, all other members of the old membership count as
+//! removed.
+//!
+//! The identity is written first, with the `recovering` flag. The next start therefore completes a
+//! recovery that a crash interrupted. A crash never leaves a log that can elect itself in an epoch
+//! in which other members still vote.
+//!
+//! This module does not decide whether quorum is lost.
 
 use crate::driver::history::HISTORY_DIR;
 use crate::lifecycle::directory::newest_voters;
@@ -29,8 +34,9 @@ impl Lifecycle {
             member = %identity.member_id,
             epoch,
             told,
-            "the data of this member is of an epoch that has ended: it neither votes, campaigns nor \
-             serves. It waits for Recover, if it is the one to survive, or to be replaced"
+            "this member is fenced because its data is from an earlier epoch: it does not vote, \
+             campaign or serve requests. Send it Recover to recover the cluster from its data, or \
+             replace it"
         );
         self.wait(&RequestError::Fenced { epoch, told })
     }
@@ -40,7 +46,8 @@ impl Lifecycle {
         let refused = |why| LifecycleError::Failed(format!("--force-new-cluster: {why}"));
         let Some(identity) = self.dir.identity().filter(|it| !it.removed && !it.stale) else {
             return Err(refused(
-                "this directory holds no member that could go on; check --data-dir".to_owned(),
+                "the data directory is empty, or its member is removed or stale; check --data-dir"
+                    .to_owned(),
             ));
         };
         let (cluster_uuid, epoch) = (
@@ -73,8 +80,8 @@ impl Lifecycle {
         let told = self.config.epoch;
         if recover.epoch != told {
             return invalid(format!(
-                "epoch {} cannot begin on a node that was started with --epoch={told}: start it with \
-                 --epoch={}",
+                "cannot start epoch {} on a node that was started with --epoch={told}: restart it \
+                 with --epoch={}",
                 recover.epoch, recover.epoch
             ));
         }
@@ -85,7 +92,7 @@ impl Lifecycle {
         let voters = opened.and_then(|(_, recovered)| newest_voters(&*self.env.disk, recovered));
         if !voters.is_some_and(|voters| voters.contains(&identity.member_id)) {
             return invalid(format!(
-                "member {} does not vote by its own data: recover from a member that does",
+                "member {} is not a voter according to its own data: recover from a voter",
                 identity.member_id
             ));
         }
@@ -106,13 +113,16 @@ impl Lifecycle {
             Wal::examine(disk, WAL_DIR, options).map_err(|error| format!("{error}: {REMEDY}"))?;
         if examined.recovered().verdict == Verdict::Corrupt {
             let damage = examined.damage().join("; ");
-            return Err(format!("its log is damaged ({damage}): {REMEDY}"));
+            return Err(format!(
+                "its write-ahead log is damaged ({damage}): {REMEDY}"
+            ));
         }
         let begins_late = examined.recovered().base.is_some();
         let state = kv::Store::peek_members(&*self.env.disk, HISTORY_DIR);
         if begins_late && !matches!(state, Ok(Some(_))) {
             return Err(format!(
-                "its history is damaged, and its log does not reach back to the beginning: {REMEDY}"
+                "its revision log is damaged, and its write-ahead log no longer has the entries to \
+                 rebuild it: {REMEDY}"
             ));
         }
         let opened = examined

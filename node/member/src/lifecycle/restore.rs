@@ -1,7 +1,8 @@
-//! How a directory with a restored history becomes that of a member of a new cluster.
+//! Turns a directory with a restored revision log into the data directory of a new cluster's
+//! member.
 //!
-//! The cluster's first entry stands right behind the last one of the old cluster, as if a snapshot
-//! had brought it. Must not know: snapshot files.
+//! The new cluster's first entry directly follows the old cluster's last entry, as if a snapshot
+//! had been installed. This module does not read snapshot files.
 
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::{NewMember, WAL_DIR, write_identity};

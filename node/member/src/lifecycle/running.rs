@@ -1,6 +1,6 @@
-//! A member with its thread: how it is started, awaited, stopped and dropped.
+//! Starts, awaits, stops and drops a member's thread.
 //!
-//! Must not know: what the thread does in which phase.
+//! This module does not know what the thread does in each phase.
 
 use crate::config::{NodeConfig, REQUEST_BYTES_MAX};
 use crate::driver::disk::LogInUse;
@@ -119,7 +119,7 @@ impl Running {
     pub async fn ended(&mut self) -> Result<(), LifecycleError> {
         (&mut self.ended).await.unwrap_or_else(|_| {
             Err(LifecycleError::Failed(
-                "the member's thread has ended without a reason".to_owned(),
+                "the member's thread exited without reporting a reason".to_owned(),
             ))
         })
     }

@@ -1,6 +1,6 @@
-//! The start of a member: log, state machine, core and driver, from what its directory holds.
+//! Starts a member: builds the log, state machine, core and driver from its data directory.
 //!
-//! Must not know: how the directory became a member's.
+//! This module does not know how the directory was initialized.
 
 use crate::core::{Core, CoreConfig, PROMOTE_LAG_MAX, TICKS_PER_HEARTBEAT};
 use crate::driver::addresses::check_addresses;

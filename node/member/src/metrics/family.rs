@@ -1,9 +1,10 @@
-//! Families as tables: one row says the field, the kind, the name, the labels, the buckets and the
-//! help text of a family, and everything else follows from it.
+//! Declares metric families in tables.
 //!
-//! Must not know: which families there are.
-//! Caveat: a name that is malformed or registered twice panics. Every name is a literal of a
-//! table, so a test that builds `Metrics` once sees each of them.
+//! One row specifies a family's field, type, name, labels, buckets and help text, and the rest is
+//! generated. The families themselves are declared elsewhere.
+//!
+//! Caveat: a malformed or duplicate name causes a panic. Every name is a literal in a table, so any
+//! test that builds `Metrics` checks all of them.
 
 use prometheus::core::Collector;
 use prometheus::{

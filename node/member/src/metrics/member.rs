@@ -1,6 +1,6 @@
-//! Families of what runs behind the server: Raft, apply, inbox, disk and peers.
+//! The metric families for Raft, applying, the inbox, the disk and peers.
 //!
-//! Must not know: who updates them.
+//! This module only declares them. Other modules update them.
 
 use prometheus::{Histogram, IntCounter, IntGauge};
 
@@ -8,44 +8,44 @@ families! {
     /// Metric families for Raft, proposals, leases and applying entries.
     pub struct MemberMetrics {
         pub leader_changes: counter "etcd_server_leader_changes_seen_total"
-            "Changes of the leader seen.";
+            "Leader changes seen by this member.";
         pub proposals_pending: gauge "etcd_server_proposals_pending"
-            "Proposals that wait for an answer.";
+            "Proposals waiting for a result.";
         pub proposals_failed: counter "etcd_server_proposals_failed_total"
-            "Proposals that timed out or were refused.";
+            "Proposals that timed out or were rejected.";
         pub slow_apply: counter "etcd_server_slow_apply_total"
-            "Applies that took too long.";
+            "Times that applying entries took longer than --warning-apply-duration.";
         pub leases_granted: counter "etcd_debugging_lease_granted_total" "Leases granted.";
         pub leases_revoked: counter "etcd_debugging_lease_revoked_total"
             "Leases revoked or expired.";
         pub leases_expired: counter "etcd_debugging_server_lease_expired_total"
             "Leases whose expiry this member has proposed.";
         pub slow_read_indexes: counter "etcd_server_slow_read_indexes_total"
-            "Quorum rounds of reads that took too long.";
+            "ReadIndex rounds that took too long.";
         pub read_indexes_failed: counter "etcd_server_read_indexes_failed_total"
-            "Quorum rounds of reads that failed.";
+            "ReadIndex rounds that failed.";
         pub heartbeat_send_failures: counter "etcd_server_heartbeat_send_failures_total"
             "Heartbeats sent too late or not at all.";
         pub learner_promote_successes: counter "etcd_server_learner_promote_successes"
             "Learners promoted.";
         pub learner_promote_failures: counter_vec "etcd_server_learner_promote_failures" ["Reason"]
-            "Learners not promoted.";
+            "Learner promotions that failed, by reason.";
         pub snapshot_apply_in_progress: gauge "etcd_server_snapshot_apply_in_progress_total"
             "Snapshots being installed.";
         apply_duration: histogram_vec "etcd_server_apply_duration_seconds" ["version", "op", "success"] {0.0001, 2.0, 20}
             "Time to apply a command.";
         pub turn_seconds: histogram "quorate_replica_turn_seconds" {0.000_01, 2.0, 18}
-            "Time of one turn of the replica's loop.";
+            "Duration of one iteration of the member's event loop.";
         pub inbox_batch: histogram "quorate_inbox_batch_size" {1.0, 2.0, 14}
-            "Inputs taken from the inbox per turn.";
+            "Inputs processed per event loop iteration.";
         pub propose_batch: histogram "quorate_raft_propose_batch_size" {1.0, 2.0, 14}
             "Proposals per append to the log.";
         pub apply_batch: histogram "quorate_apply_batch_size" {1.0, 2.0, 14}
-            "Entries applied per turn.";
+            "Entries applied per event loop iteration.";
         pub read_batch: histogram "quorate_raft_read_batch_size" {1.0, 2.0, 14}
-            "Reads confirmed by one quorum round.";
+            "Reads confirmed by one ReadIndex round.";
         pub campaigns: counter "quorate_raft_campaigns_total"
-            "Campaigns begun here, pre-votes included.";
+            "Elections started by this member, including pre-votes.";
         pub messages_sent: counter "quorate_raft_messages_sent_total"
             "Raft messages sent.";
         pub messages_received: counter "quorate_raft_messages_received_total"
@@ -115,33 +115,33 @@ families! {
     /// Metric families for the write-ahead log, the revision log and snapshots on disk.
     pub struct StorageMetrics {
         pub wal_fsync_seconds: histogram "etcd_disk_wal_fsync_duration_seconds" {0.001, 2.0, 14}
-            "Time of a sync of the write-ahead log.";
+            "Duration of write-ahead log syncs.";
         pub wal_write_seconds: histogram "etcd_disk_wal_write_duration_seconds" {0.001, 2.0, 14}
-            "Time of a write to the write-ahead log.";
+            "Duration of write-ahead log writes.";
         pub wal_write_bytes: gauge "etcd_disk_wal_write_bytes_total"
             "Bytes written to the write-ahead log.";
         pub wal_batch: histogram "quorate_wal_batch_entries" {1.0, 2.0, 14}
             "Entries made durable by one sync.";
         pub wal_segments: gauge "quorate_wal_segments"
-            "Segments of the write-ahead log, spare ones included.";
+            "Write-ahead log segments, including spare ones.";
         pub snapshot_sync_seconds: histogram "etcd_snap_db_fsync_duration_seconds" {0.001, 2.0, 14}
-            "Time of a sync of a snapshot that arrives.";
+            "Duration of syncs of an incoming snapshot.";
         pub snapshot_save_seconds: histogram "etcd_snap_db_save_total_duration_seconds" {0.1, 2.0, 10}
-            "Time until a snapshot that arrives is on the disk and verified.";
+            "Time to save and verify an incoming snapshot.";
         pub snapshot_base_seconds: histogram "etcd_snap_fsync_duration_seconds" {0.001, 2.0, 14}
-            "Time to note durably that the log begins behind a snapshot.";
+            "Time to durably record that the Raft log starts after a snapshot.";
         pub history_sync_seconds: histogram "etcd_disk_backend_commit_duration_seconds" {0.001, 2.0, 14}
-            "Time of a sync of the revision log.";
+            "Duration of revision log syncs.";
         pub history_unsynced_bytes: gauge "quorate_history_unsynced_bytes"
             "Bytes applied and not yet durable in the revision log.";
         pub history_damaged: gauge "quorate_history_damaged"
-            "1 while this member knows of damage to its stored history.";
+            "1 while this member's revision log is known to be damaged.";
         pub history_replaced: counter "quorate_history_replaced_total"
-            "Damaged histories replaced by that of the leader.";
+            "Times that a damaged revision log was replaced with the leader's copy.";
         pub history_scrubbed_bytes: counter "quorate_history_scrubbed_bytes_total"
-            "Bytes of the stored history read again in search of damage.";
+            "Bytes of the revision log that the background scrub has checked for damage.";
         pub history_scrub_last: gauge "quorate_history_scrub_last_timestamp_seconds"
-            "Unix time at which all of the stored history was last found whole.";
+            "Unix time at which a scrub last found the entire revision log intact.";
         pub compacted_keys: counter "etcd_debugging_mvcc_db_compaction_keys_total"
             "Keys removed by compaction.";
         pub compaction_last: gauge "etcd_debugging_mvcc_db_compaction_last"
@@ -161,11 +161,11 @@ families! {
         sent_failures: counter_vec "etcd_network_peer_sent_failures_total" ["To"]
             "Messages that could not be sent to a peer.";
         received_failures: counter_vec "etcd_network_peer_received_failures_total" ["From"]
-            "Frames of a peer that could not be read.";
+            "Frames from a peer that could not be read.";
         active: gauge_vec "etcd_network_active_peers" ["Local", "Remote"]
             "1 while connected to the peer.";
         known: gauge_vec "etcd_network_known_peers" ["Local", "Remote"]
-            "1 for every peer.";
+            "1 for each known peer.";
         disconnected: counter_vec "etcd_network_disconnected_peers_total" ["Local", "Remote"]
             "Times the connection to a peer was lost.";
         snapshot_sends: counter_vec "etcd_network_snapshot_send_success" ["To"]

@@ -1,6 +1,6 @@
-//! What every Prometheus target tells about its process, read from `/proc` when scraped.
+//! The standard Prometheus process metrics, read from `/proc` at scrape time.
 //!
-//! Caveat: where `/proc` is missing the values stay at zero; nothing else depends on them.
+//! Caveat: without `/proc`, the values stay at zero. Nothing else depends on them.
 
 use super::family::{gauge, register};
 use prometheus::{Counter, Gauge, IntGauge, Registry};
@@ -34,12 +34,12 @@ impl ProcessMetrics {
                 r,
                 Counter::new(
                     "process_cpu_seconds_total",
-                    "User and system time of the process.",
+                    "User and system CPU time of the process, in seconds.",
                 ),
             ),
             start_seconds: float(
                 "process_start_time_seconds",
-                "Unix time at which the process began.",
+                "Unix time at which the process started.",
             ),
             resident_bytes: gauge(r, "process_resident_memory_bytes", "Resident memory."),
             virtual_bytes: gauge(r, "process_virtual_memory_bytes", "Virtual memory."),

@@ -1,6 +1,6 @@
-//! Families of certificates and handshakes, by port.
+//! The metric families for certificates and TLS handshakes, by port.
 //!
-//! Must not know: who updates them.
+//! This module only declares them. Other modules update them.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use quorate_api::tls::Reason;
@@ -9,13 +9,13 @@ families! {
     /// Metric families for certificates and TLS handshakes, labelled by port.
     pub struct TlsMetrics {
         expiry: gauge_vec "quorate_tls_certificate_expiry_timestamp_seconds" ["port"]
-            "When the certificate of a port expires, in seconds since 1970.";
+            "Unix time at which the port's certificate expires.";
         handshakes: counter_vec "quorate_tls_handshakes_total" ["port", "side"]
-            "TLS handshakes that succeeded, by who began.";
+            "Successful TLS handshakes, by port and side of the connection.";
         failures: counter_vec "quorate_tls_handshake_failures_total" ["port", "side", "reason"]
-            "TLS handshakes that failed, by who began and why.";
+            "Failed TLS handshakes, by port, side of the connection and reason.";
         reloads: counter_vec "quorate_tls_reloads_total" ["port", "result"]
-            "Certificate files read again after a change.";
+            "Reloads of changed certificate files, by port and result.";
     }
 }
 

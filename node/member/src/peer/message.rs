@@ -1,6 +1,6 @@
-//! What members say to each other, besides Raft's own messages.
+//! The messages that members exchange in addition to Raft's.
 //!
-//! Must not know: bytes, sockets.
+//! This module does not depend on their encoding or on sockets.
 
 use quorate_base::caller::Caller;
 use quorate_base::feature_level::FeatureLevel;
@@ -43,7 +43,7 @@ impl fmt::Display for HelloRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::OtherCluster => "the two members belong to different clusters",
-            Self::OtherMember => "another member than the expected one is at that URL",
+            Self::OtherMember => "a different member than expected is listening at that URL",
             Self::Stale(_) => "the data directory is an older copy",
             Self::OtherDirectory => "the member ID belongs to another data directory",
             Self::Unconfirmed => "the member's identity could not be confirmed at its peer URL",
@@ -52,7 +52,7 @@ impl fmt::Display for HelloRefusal {
             Self::Version => "the two members have no peer protocol version in common",
             Self::FeatureLevel(_) => "the cluster's feature level is not supported",
             Self::Busy => "it is busy with a snapshot, or cannot write to its disk",
-            Self::OtherEpoch => "one of the two members is from before a quorum recovery",
+            Self::OtherEpoch => "one of the two members has data from before a quorum recovery",
         })
     }
 }

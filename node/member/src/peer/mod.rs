@@ -1,6 +1,6 @@
-//! What members say to each other, and how they know each other: plain values.
+//! The messages that members exchange and the values that identify them, as plain types.
 //!
-//! `transport` gives them bytes, `storage` remembers whom it has seen, `member` decides.
+//! `transport` encodes them, `storage` records which peers were seen, and the member acts on them.
 
 mod capabilities;
 mod message;

@@ -1,6 +1,4 @@
-//! Peer URLs as text.
-//!
-//! Must not know: sockets, resolvers.
+//! Parses peer URLs, without resolving names or opening sockets.
 
 use quorate_api::host::is_host;
 

@@ -1,4 +1,4 @@
-//! Certificates for tests, made on the spot: authorities, and leaves with whatever is wrong.
+//! Generates CAs and leaf certificates for tests, including invalid ones.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,

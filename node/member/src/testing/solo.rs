@@ -1,5 +1,6 @@
-//! A member alone without Raft or log, for tests of what sits in front of it: real inbox, real
-//! state machine, and a status that a test may change.
+//! A single member without Raft or a log, for testing the layers above it.
+//!
+//! It has a real inbox and state machine, and a status that the test can change.
 
 use crate::core::input::{AdminCall, Input};
 use crate::driver::event::Event;

@@ -1,4 +1,4 @@
-//! Automatic compaction on whole members, with a clock that the test moves.
+//! Tests automatic compaction on complete members, with a clock that the test advances.
 
 use super::cluster::TestCluster;
 use crate::auto_compaction::AutoCompactor;

@@ -1,4 +1,4 @@
-//! Changes of the membership in the words of tests.
+//! Test helpers for membership changes.
 
 use crate::peer::MemberChange;
 use crate::{AdminError, Handle, MembershipView};

@@ -1,4 +1,6 @@
-//! Members on loopback with directories of their own; killing one drops its shell.
+//! A test cluster of members on loopback, each with its own data directory.
+//!
+//! A test kills a member by dropping the value that runs it.
 
 use super::gate::{Gate, GatedDisk};
 use super::*;

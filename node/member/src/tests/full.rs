@@ -1,4 +1,4 @@
-//! Disks without room: what members do until there is some again.
+//! Tests how members behave while their disks are full, and after space is freed.
 
 use super::cluster::TestCluster;
 use crate::RequestError;

@@ -1,7 +1,7 @@
-//! A disk whose syncs can be held: it hangs, as a failing device or a network volume does. Or it is
-//! full to the last byte.
+//! A test disk that can block syncs, like a failing device or network volume, or be completely
+//! full.
 //!
-//! Must not know: what is stored.
+//! It does not know what is stored.
 
 use parking_lot::{Condvar, Mutex};
 use quorate_base::env::real::RealDisk;

@@ -1,5 +1,7 @@
-//! Damage in the stored history of members that run: found without a reader, mended without a
-//! human, and never at the price of the quorum.
+//! Tests damage to the revision log of running members.
+//!
+//! The damage must be detected without a client read, and repaired automatically without losing
+//! quorum.
 
 use super::cluster::TestCluster;
 use crate::{AdminError, Role};

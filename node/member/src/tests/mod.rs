@@ -1,4 +1,4 @@
-//! Whole members in one process: real threads, real sockets on loopback, real files.
+//! Tests complete members in one process, with real threads, loopback sockets and files.
 
 mod auto_compaction;
 mod changes;
@@ -436,7 +436,7 @@ fn exchanged_directories_are_refused_at_start() {
     cluster.swap(0, 1);
     let error = cluster.start_and_fail(0);
     assert!(error.is_refusal(), "{error}");
-    assert!(error.to_string().contains("exchanged"), "{error}");
+    assert!(error.to_string().contains("were swapped"), "{error}");
 }
 
 #[test]
@@ -483,7 +483,7 @@ fn a_minority_answers_no_linearizable_read_and_no_write() {
         .unwrap()
         .range(&range)
         .unwrap();
-    assert_eq!(stale.kvs.len(), 1, "serializable reads go on");
+    assert_eq!(stale.kvs.len(), 1, "serializable reads continue");
 }
 
 #[test]
@@ -613,7 +613,7 @@ fn a_follower_takes_membership_calls_and_a_leader_may_remove_itself() {
     let after = cluster.block_on(remove).unwrap();
     assert!(
         after.member(id).is_none(),
-        "in force on the member that took the call"
+        "in effect on the member that received the call"
     );
     cluster.wait_for("the old leader to know", || {
         cluster.handle(leader).status().phase == Phase::Removed
@@ -810,7 +810,7 @@ fn f12_a_leader_whose_disk_hangs_hands_over_and_then_ends() {
     cluster.put(next, "during", "y");
     let error = cluster.ended(leader).to_string();
     assert!(error.contains("has not been synced for"), "{error}");
-    assert!(error.contains("replace it"), "what to do: {error}");
+    assert!(error.contains("Replace the disk"), "what to do: {error}");
     cluster.gate(leader).open();
     cluster.put(next, "after", "z");
     cluster.start(leader);

@@ -1,4 +1,5 @@
-//! A lost quorum, recovered by hand from one survivor; the others and their data come back.
+//! Tests manual recovery from quorum loss with one survivor, and the return of the other members
+//! with their old data.
 
 use super::cluster::TestCluster;
 use super::*;
@@ -138,7 +139,7 @@ fn p39_the_old_majority_that_comes_back_serves_nobody() {
 fn p39_recover_is_refused_with_the_reason_and_changes_nothing() {
     let mut cluster = three();
     let healthy = recover(&cluster, 1, 2).unwrap_err().to_string();
-    assert!(healthy.contains("takes part in epoch 1"), "{healthy}");
+    assert!(healthy.contains("is running in epoch 1"), "{healthy}");
     survive(&mut cluster, 1);
     let other = recover(&cluster, 1, 3).unwrap_err().to_string();
     assert!(
@@ -192,7 +193,7 @@ fn p39_a_learner_does_not_survive_alone() {
     });
     survive(&mut cluster, 1);
     let refused = recover(&cluster, 1, 2).unwrap_err().to_string();
-    assert!(refused.contains("does not vote"), "{refused}");
+    assert!(refused.contains("is not a voter"), "{refused}");
     assert_eq!(cluster.handle(1).status().phase, Phase::Fenced);
 }
 
@@ -256,7 +257,7 @@ fn p39_d03_an_installation_that_was_interrupted_ends_before_the_epoch_begins() {
     survive(&mut cluster, 2);
     recover(&cluster, 2, 2).unwrap();
     for _ in 0..2 {
-        assert_eq!(cluster.await_leader(), 2, "it needs nobody");
+        assert_eq!(cluster.await_leader(), 2, "it needs no other member");
         assert_eq!(cluster.membership(2).members.len(), 1);
         assert_eq!(cluster.get(2, "late").as_deref(), Some("y"));
         cluster.put(2, "later", "z");

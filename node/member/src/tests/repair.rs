@@ -1,5 +1,6 @@
-//! Members that have lost a part of their log or their history: with others they become whole again
-//! by themselves, alone they halt and touch nothing.
+//! Tests members that have lost part of their write-ahead log or revision log.
+//!
+//! With other voters, they are repaired automatically. A sole voter exits and changes nothing.
 
 use super::cluster::TestCluster;
 use std::collections::BTreeMap;
@@ -208,7 +209,7 @@ fn n6_a_single_voter_with_a_damaged_log_halts_and_touches_nothing() {
             let error = cluster.start_and_fail(0);
             assert!(error.is_refusal(), "{what}: {error}");
             let text = error.to_string();
-            for part in ["only voter", ".wal", "backup", "left as it is"] {
+            for part in ["only voter", ".wal", "backup", "was not changed"] {
                 assert!(text.contains(part), "{what}: {part} in {text}");
             }
             assert_eq!(tree(&cluster.dir(0)), before, "{what}");
@@ -239,7 +240,7 @@ fn a_single_voter_with_a_damaged_history_rebuilds_it_or_halts() {
         assert!(error.is_refusal(), "{what}: {error}");
         let text = error.to_string();
         assert!(
-            text.contains("history") && text.contains("backup"),
+            text.contains("revision log") && text.contains("backup"),
             "{what}: {text}"
         );
         let after = tree(&cluster.dir(0));

@@ -1,6 +1,6 @@
-//! From files to configurations of rustls: everything or nothing.
+//! Builds rustls configurations from certificate files. A load either succeeds entirely or fails.
 //!
-//! Assumes that settings were checked for sense. Must not know: when and why files are read again.
+//! This module assumes that the settings are validated. It does not decide when files are reloaded.
 
 use super::settings::{Callers, Own, PortName, PortTls, Version};
 use super::verify::{CalleeVerifier, CallerVerifier};
@@ -89,8 +89,8 @@ pub(super) fn load(
         Own::SelfSigned { years } => {
             tracing::warn!(
                 port = port.label(),
-                "nobody can verify a self-signed certificate: whoever sits in between can read and \
-                 change everything. Give this port a certificate of an authority"
+                "a self-signed certificate cannot be verified, so an attacker on the network path \
+                 can read and modify all traffic. Use a certificate issued by a CA for this port"
             );
             (
                 self_signed(&crypto, *years, &**clock)?,
@@ -112,7 +112,7 @@ pub(super) fn load(
         // Peers trust whom we trust: a leaf that we would refuse, they will refuse.
         if let Err(error) = verifier.verify_client_cert(&leaf_der, &pair.cert[1..], time.now()) {
             doubts.push(format!(
-                "{}: the other members will refuse this member: {}",
+                "{}: the other members will reject this certificate: {}",
                 source.display(),
                 reason::explain(&error).text
             ));
@@ -230,14 +230,14 @@ fn doubt_validity(leaf: &Certificate, path: &Path, clock: &dyn Clock, doubts: &m
     let (path, now) = (path.display(), certificate::utc(now_s));
     if leaf.not_after_s < now_s {
         doubts.push(format!(
-            "{path}: the certificate expired on {}, and here it is {now}; replace the file, no \
-             restart is needed",
+            "{path}: the certificate expired on {} (the current time is {now}); replace the file, \
+             which needs no restart",
             certificate::utc(leaf.not_after_s)
         ));
     } else if leaf.not_before_s > now_s {
         doubts.push(format!(
-            "{path}: the certificate is not valid before {}, and here it is {now}: set the clock, or \
-             issue it again",
+            "{path}: the certificate is not valid before {} (the current time is {now}); correct \
+             the clock, or reissue the certificate",
             certificate::utc(leaf.not_before_s)
         ));
     }
@@ -254,7 +254,9 @@ fn caller_verifier(
         Callers::Required => false,
     };
     let trust = trust.ok_or_else(|| {
-        LoadError::Settings("callers must show certificates, but no trusted CA is given".to_owned())
+        LoadError::Settings(
+            "client certificates are required, but no trusted CA is configured".to_owned(),
+        )
     })?;
     Ok(Some(Arc::new(CallerVerifier {
         trust: Arc::clone(trust),

@@ -1,11 +1,25 @@
-//! TLS of a node's three ports: which files, what is demanded of callers, and live replacement.
+//! TLS for a node's client, peer and admin ports: certificate files, client authentication and
+//! reloading.
 //!
-//! A [`Port`] holds the certificates of one port. It looks at its files at every handshake (a few
-//! `stat` calls) and swaps in what has changed; connections under way keep what they were made
-//! with. A set of files that cannot be used never replaces one that can.
-//! Must not know: HTTP, frames, who dials whom.
-//! Caveat: sessions are not resumed where callers show certificates, because a resumed session
-//! would not check them again.
+//! A [`Port`] holds the certificates of one port. It checks its files at every handshake, which
+//! costs a few `stat` calls, and reloads them if they changed. Established connections keep the
+//! certificates that they started with.
+//!
+//! ```text
+//! handshake ──▶ files changed? ── no ──▶ use the current certificates
+//!                    │ yes                          ▲
+//!                    ▼                              │
+//!               files usable? ── no: log it ────────┘
+//!                    │ yes
+//!                    ▼
+//!         switch to the new certificates
+//! ```
+//!
+//! Unusable files never replace a working configuration. This module does not depend on HTTP or
+//! frames, and does not know which member dials which.
+//!
+//! Caveat: session resumption is disabled on ports that request client certificates, because a
+//! resumed session would not verify them again.
 
 mod load;
 mod port;
@@ -28,7 +42,7 @@ use std::sync::Arc;
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A certificate, key, CA or revocation list file is unreadable or invalid.
-    #[error("TLS of the {port} port: {source}")]
+    #[error("TLS on the {port} port: {source}")]
     File {
         /// The affected port: `client`, `peer` or `admin`.
         port: &'static str,
@@ -36,7 +50,7 @@ pub enum TlsError {
         source: FileError,
     },
     /// The TLS settings are unusable or unsafe.
-    #[error("TLS of the {port} port: {why}")]
+    #[error("TLS on the {port} port: {why}")]
     Settings {
         /// The affected port: `client`, `peer` or `admin`.
         port: &'static str,
@@ -92,17 +106,18 @@ impl Ports {
         if admits_clients(&self.admin) {
             return Err(TlsError::Settings {
                 port: PortName::Admin.label(),
-                why: "--admin-trusted-ca-file and --trusted-ca-file name the same authority, so that \
-                      every client would be an administrator; say who is one with \
-                      --admin-cert-allowed-cn, or give the admin port an authority of its own"
-                    .to_owned(),
+                why:
+                    "--admin-trusted-ca-file and --trusted-ca-file point to the same CA, so every \
+                     client would be an administrator. Restrict administrators with \
+                     --admin-cert-allowed-cn, or use a separate CA for the admin port"
+                        .to_owned(),
             });
         }
         if admits_clients(&self.peer) {
             tracing::warn!(
-                "--peer-trusted-ca-file and --trusted-ca-file name the same authority: whoever has a \
-                 certificate of it that is good for servers can speak as a member; say who is one \
-                 with --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
+                "--peer-trusted-ca-file and --trusted-ca-file point to the same CA, so any server \
+                 certificate from it can authenticate as a peer. Restrict peers with \
+                 --peer-cert-allowed-cn or --peer-cert-allowed-hostname"
             );
         }
         Ok(())

@@ -1,8 +1,8 @@
-//! One port's certificates: what is in force, when it is read again, who was refused and why.
+//! Holds one port's current certificates, reloads them, and reports failed handshakes.
 //!
-//! Asking for a configuration looks at the files first; that is a `stat` for each, and a reading
-//! only when one has changed. One thread reads, the others go on with what is in force.
-//! Must not know: sockets.
+//! A request for the configuration first calls `stat` on each file, and reads the files only if one
+//! has changed. One thread reloads while the others keep using the current configuration. This
+//! module uses no sockets.
 
 use super::TlsError;
 use super::load::{LoadError, Loaded, load};
@@ -104,7 +104,7 @@ impl Port {
             }),
             complaints: Mutex::default(),
         };
-        port.announce("certificate in force");
+        port.announce("certificate loaded");
         Ok(port)
     }
 
@@ -168,7 +168,8 @@ impl Port {
                 tracing::error!(
                     port = self.name.label(),
                     reason = loaded.doubts.join("; "),
-                    "the new certificate is not taken: the one in force is still valid"
+                    "ignoring the new certificate, which is expired or not yet valid; the current \
+                     one is still valid"
                 );
             }
             Ok(loaded) => {
@@ -184,8 +185,7 @@ impl Port {
                     tracing::warn!(
                         port = self.name.label(),
                         reason = %error,
-                        "certificate files have changed and cannot be used; the old ones stay in \
-                         force"
+                        "cannot load the changed certificate files; still using the previous ones"
                     );
                 }
             }

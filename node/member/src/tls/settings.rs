@@ -1,6 +1,6 @@
-//! What a port is told about TLS: plain values, already checked for sense by whoever read them.
+//! A port's TLS settings, as plain values that their parser has already validated.
 //!
-//! Must not know: flags, files' contents.
+//! This module does not depend on flags or on the contents of files.
 
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring::cipher_suite as suite;

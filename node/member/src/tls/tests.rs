@@ -1,5 +1,5 @@
-//! Ports, and handshakes between them in memory: who is let in, who is not and why, and what
-//! happens when files change.
+//! Tests ports with in-memory handshakes: which clients are accepted, why others are rejected, and
+//! how changed files are reloaded.
 
 use super::{Allowed, Callers, Port, PortName, PortTls, Ports, Settings, Version};
 use crate::metrics::Metrics;

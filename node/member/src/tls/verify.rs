@@ -1,7 +1,7 @@
-//! Verifiers that also ask whether the bearer of a genuine certificate is allowed here.
+//! Certificate verifiers that also check whether a trusted certificate is allowed on this port.
 //!
-//! Genuineness (signature, validity, revocation, name) is for `Trust`; only when it has said yes is
-//! the rule of the port asked. Must not know: ports, files.
+//! `Trust` verifies the signature, validity period, revocation status and name. The port's rule is
+//! checked only after that succeeds. This module does not depend on ports or files.
 
 use super::settings::Allowed;
 use quorate_api::tls::reason::NotAllowed;
@@ -31,13 +31,13 @@ impl Allowed {
             Self::Anyone => Ok(()),
             Self::CommonName(wanted) if wanted.split(',').any(is_named) => Ok(()),
             Self::CommonName(wanted) => Err(refuse(format!(
-                "its certificate is genuine, but has the common name {:?}, and only {wanted:?} is \
+                "its certificate is trusted, but has the common name {:?}, and only {wanted:?} is \
                  allowed",
                 shown.common_name.unwrap_or_default()
             ))),
             Self::Names(wanted) if wanted.iter().any(|name| shown.covers(name)) => Ok(()),
             Self::Names(wanted) => Err(refuse(format!(
-                "its certificate is genuine, but issued for [{}], and only [{}] are allowed",
+                "its certificate is trusted, but was issued for [{}], and only [{}] are allowed",
                 shown.names(),
                 wanted.join(", ")
             ))),
@@ -80,9 +80,9 @@ impl ClientCertVerifier for CallerVerifier {
                 .is_for_servers
         {
             return Err(refuse(
-                "its certificate is genuine, but a client's: that of a member is good for servers \
-                 as well (extended key usage); members with a second one for dialling need \
-                 --peer-client-cert-file on every member"
+                "its certificate is trusted, but is for clients only: a peer certificate also \
+                 needs the serverAuth extended key usage. To use separate client certificates \
+                 between peers, set --peer-client-cert-file on every member"
                     .to_owned(),
             ));
         }

@@ -1,6 +1,6 @@
-//! Peer URLs as socket addresses.
+//! Resolves peer URLs to socket addresses.
 //!
-//! Must not know: what is sent there.
+//! This module does not know what is sent to them.
 
 use crate::peer::url::split;
 use quorate_base::env::Network;

@@ -1,6 +1,6 @@
-//! How peers are reached: by which network and certificates, and how one says hello.
+//! Opens connections to peers with the configured network and certificates, and sends the hello.
 //!
-//! Must not know: what is said on a connection afterwards.
+//! This module does not know what the connection carries afterward.
 
 use super::address::{self, Place};
 use super::frame::{FrameError, FrameReader};
@@ -65,10 +65,10 @@ pub enum ConnectError {
     #[error("{0}")]
     Scheme(&'static str),
     /// The reply was missing or did not follow the peer protocol.
-    #[error("no Quorate peer answers there: {0}")]
+    #[error("no valid response from a Quorate peer: {0}")]
     Protocol(String),
     /// The peer rejected this member's [`Hello`].
-    #[error("refused by the peer: {0}")]
+    #[error("rejected by the peer: {0}")]
     Refused(HelloRefusal),
     /// The peer does not support the feature level of the cluster.
     #[error(
@@ -90,7 +90,7 @@ pub enum ConnectError {
     )]
     TooOld(FeatureLevel),
     /// We say no to the peer that answered.
-    #[error("the peer is refused: {0}")]
+    #[error("this member rejected the peer: {0}")]
     RefusedHere(HelloRefusal),
 }
 
@@ -199,14 +199,14 @@ impl Dialer {
             (true, true) | (false, false) => {}
             (false, true) => {
                 return Err(ConnectError::Scheme(
-                    "its peer URL begins with http://, and this member speaks TLS to its peers \
-                     only; give that member an https:// peer URL",
+                    "its peer URL starts with http://, but this member requires TLS for peers; \
+                     give that member an https:// peer URL",
                 ));
             }
             (true, false) => {
                 return Err(ConnectError::Scheme(
-                    "its peer URL begins with https://, and this member has no --peer-cert-file; \
-                     start it with the TLS flags of peers",
+                    "its peer URL starts with https://, but this member has no --peer-cert-file; \
+                     restart this member with the peer TLS flags",
                 ));
             }
         }
@@ -280,7 +280,7 @@ fn query(
     match reader.next_frame()? {
         [message::number::MEMBERSHIP, encoded @ ..] => Ok((encoded.to_vec(), reply.epoch)),
         _ => Err(protocol(
-            "another frame instead of the membership".to_owned(),
+            "expected the membership, but received a different frame".to_owned(),
         )),
     }
 }

@@ -1,10 +1,16 @@
-//! Frames: what cuts the byte stream between two members into messages.
+//! Splits the byte stream between two members into frames.
 //!
-//! A frame is `length: u32 | crc: u32 | message`, little-endian; `length` counts the message, and
-//! `crc` is CRC-32C over both, so that a damaged length is found before it is believed for long.
-//! Memory grows with the bytes received, never with a length claimed, and never beyond the frame
-//! that is arriving.
-//! Must not know: what a message says.
+//! ```text
+//! ┌─────────────┬──────────┬─────────┐
+//! │ length: u32 │ crc: u32 │ message │
+//! └─────────────┴──────────┴─────────┘
+//! ```
+//!
+//! Both numbers are little-endian, and `length` is the size of the message. `crc` is the CRC-32C of
+//! the length and the message, so a damaged length is detected too.
+//!
+//! The buffer grows with the bytes actually received, never with the declared length, and never
+//! beyond the current frame. This module does not interpret messages.
 
 use std::io::{self, Read};
 
@@ -27,13 +33,16 @@ pub enum FrameError {
     #[error("closed by the peer")]
     Closed,
     /// The peer closed the connection within a frame.
-    #[error("closed by the peer within a frame")]
+    #[error("closed by the peer in the middle of a frame")]
     ClosedWithin,
     /// Reading from the connection failed or timed out.
     #[error("{0}")]
     Io(io::Error),
     /// The frame header specifies an empty or oversized message.
-    #[error("a frame claims {claimed} bytes; 1 to {max} are allowed: is this a Quorate peer?")]
+    #[error(
+        "invalid frame length of {claimed} bytes (1 to {max} are allowed); check that the other \
+         side is a Quorate peer"
+    )]
     Length {
         /// The message length from the header, in bytes.
         claimed: usize,
@@ -41,7 +50,7 @@ pub enum FrameError {
         max: usize,
     },
     /// The frame does not match its CRC-32C checksum.
-    #[error("a frame is damaged: checksum {found:08x}, expected {expected:08x}")]
+    #[error("frame checksum mismatch: found {found:08x}, expected {expected:08x}")]
     Checksum {
         /// The checksum computed from the received length and message.
         found: u32,
@@ -61,7 +70,7 @@ pub fn put_frame(out: &mut Vec<u8>, message: impl FnOnce(&mut Vec<u8>)) {
     let len = out.len() - start - HEADER_BYTES;
     assert!(
         len <= FRAME_BYTES_MAX,
-        "a frame of {len} bytes is beyond the bound"
+        "a frame of {len} bytes exceeds the limit"
     );
     let len_bytes = u32::try_from(len).expect("bounded above").to_le_bytes();
     let crc = checksum(len_bytes, &out[start + HEADER_BYTES..]);

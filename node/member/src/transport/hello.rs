@@ -1,6 +1,7 @@
-//! The first words on a connection: who dials whom, which life of which directory, and the answer.
+//! The handshake of a peer connection: the hello and its reply.
 //!
-//! Must not know: what follows.
+//! The hello identifies both members and the incarnation of the caller's data directory. This
+//! module does not know what follows the handshake.
 
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::message::number;
@@ -154,7 +155,7 @@ impl Hello {
         };
         check_urls(&hello.peer_urls)?;
         if hello.capabilities.protocol != protocol {
-            return Err(malformed("protocol of a hello"));
+            return Err(malformed("handshake protocol"));
         }
         Ok(Some(hello))
     }
@@ -181,7 +182,7 @@ fn read_capabilities(mut from: Reader<'_>) -> Result<Capabilities, DecodeError> 
     // The version appears in logs and tables.
     let version = capabilities.version.as_bytes();
     if version.len() > VERSION_BYTES_MAX || !version.iter().all(u8::is_ascii_graphic) {
-        return Err(malformed("version of a peer"));
+        return Err(malformed("peer version"));
     }
     Ok(capabilities)
 }
@@ -198,7 +199,7 @@ const fn malformed(what: &'static str) -> DecodeError {
 pub(super) fn check_urls(urls: &[String]) -> Result<(), DecodeError> {
     if urls.len() > URLS_MAX || urls.iter().any(|url| url.len() > URL_BYTES_MAX) {
         return Err(DecodeError::TooLarge {
-            what: "more or longer URLs than a member may have",
+            what: "too many peer URLs, or one that is too long",
         });
     }
     Ok(())
@@ -220,7 +221,7 @@ impl HelloReply {
     /// Decodes the message of a frame. Fails if it is malformed or is not a hello reply.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Reader::new(frame, FRAME_ITEMS_MAX);
-        from.format("answer to a hello", number::HELLO_REPLY)?;
+        from.format("handshake response", number::HELLO_REPLY)?;
         Ok(Self {
             refusal: from.read()?,
             member: from.read()?,

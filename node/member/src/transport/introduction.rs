@@ -1,11 +1,12 @@
-//! First contact: a caller says that it is a member of which nothing was ever heard here.
+//! Verifies a caller that claims to be a member which this member has never seen.
 //!
-//! Anybody can say so where peers speak without TLS. What a caller says is therefore no reason to
-//! believe or to remember anything, nor to dial the address that it names. The known address of the
-//! member is asked whether it has just called; where no address is known, because this member has
-//! not applied the other's addition yet or has just joined itself, the members it knows are asked
-//! for one (C15).
-//! Must not know: what was seen of a member before.
+//! Without peer TLS, any process can make that claim. So nothing in the hello is trusted or stored,
+//! and the address that it contains is not dialed. Instead, this member dials the known address of
+//! the claimed member and asks whether it has just called.
+//!
+//! No address is known if this member has not applied the other's addition yet, or has only just
+//! joined. It then asks the members that it does know for the address (C15). This module does not
+//! track which incarnations were seen before.
 
 use super::dialer::query_membership;
 use super::hello::{Hello, Purpose};

@@ -1,6 +1,6 @@
-//! The messages of members as frames. Numbers are part of the protocol: never renumber.
+//! Encodes peer messages as frames, without using sockets.
 //!
-//! Must not know: sockets.
+//! The message numbers are part of the protocol and must never change.
 
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::hello::check_urls;

@@ -1,11 +1,24 @@
-//! Peers: length-prefixed, checksummed frames over one TCP connection each way, with TLS on both
-//! sides where the peer port has certificates.
+//! The peer transport: length-prefixed, checksummed frames over TCP.
 //!
-//! Every connection begins with a hello that names cluster, both members, and which life of its
-//! data directory the caller is (W7); strangers, stale copies and removed members are refused
-//! before their first message, and are told nothing that would help them to come back as somebody
-//! else. Nothing here ever blocks the member.
-//! Must not know: Raft's rules, storage, who leads.
+//! Two members use one connection in each direction. Each snapshot gets a separate connection, so
+//! that it does not delay other messages. If the peer port has certificates, both sides use TLS.
+//!
+//! ```text
+//! member A                          member B
+//! sender   ── hello ──────────────▶ receiver
+//!          ◀─ accept or reject ────
+//!          ── messages ───────────▶
+//! receiver ◀─ the same from B ───── sender
+//! ```
+//!
+//! Every connection starts with a hello that identifies the cluster, both members, and the
+//! incarnation of the caller's data directory (W7). Unknown callers, stale copies and removed
+//! members are rejected before their first message. A rejection reveals nothing that would help the
+//! caller impersonate another member.
+//!
+//! The transport never blocks the member. If a peer is too slow, its connection is dropped, and
+//! Raft resends what is needed. The transport does not depend on Raft's rules or on storage, and
+//! does not know which member is the leader.
 
 use crate::peer::{Capabilities, HelloRefusal, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;

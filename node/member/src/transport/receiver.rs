@@ -1,8 +1,9 @@
-//! The incoming half: accepts connections, checks who calls, and turns frames into messages.
+//! The incoming side of the transport: accepts connections, verifies callers and decodes frames.
 //!
-//! One thread per connection, a bounded number of connections. Whatever has arrived is handed on
-//! as one batch. A frame that is damaged, malformed or of a stranger closes its connection with
-//! one line in the log and does nothing else. Must not know: what the messages mean.
+//! Each connection has one thread, and the number of connections is limited. All messages that have
+//! arrived are delivered as one batch. A frame that is damaged, malformed or from an unknown sender
+//! closes its connection and logs one line, with no other effect. This module does not interpret
+//! messages.
 
 use super::dialer::{Dialer, HANDSHAKE_TIMEOUT, SILENCE_MAX, expect_silence};
 use super::frame::{FRAME_BYTES_MAX, FrameError, FrameReader, HEADER_BYTES};
@@ -58,17 +59,20 @@ enum Closed {
     Io(#[from] io::Error),
     #[error("TLS: {0}")]
     Tls(HandshakeFailure),
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(HelloRefusal),
-    #[error("a message names member {found:x} as its sender, the connection is of {expected:x}")]
+    #[error("received a message from member {found:x} on the connection of member {expected:x}")]
     Impostor { found: u64, expected: u64 },
-    #[error("a message for member {0:x} arrived here")]
+    #[error("received a message addressed to another member, {0:x}")]
     Misdelivered(u64),
-    #[error("a frame did not end within {FRAME_MS_MAX} ms, or a hello within {HELLO_MS_MAX} ms")]
+    #[error(
+        "timed out receiving a frame (limit {FRAME_MS_MAX} ms) or a handshake (limit \
+         {HELLO_MS_MAX} ms)"
+    )]
     Slow,
     #[error(
-        "frames that have begun and not ended hold {UNFINISHED_BYTES_MAX} bytes, all connections \
-         together"
+        "incomplete frames on all peer connections reached the limit of {UNFINISHED_BYTES_MAX} \
+         bytes"
     )]
     NoRoom,
     #[error("the node is stopping")]
@@ -202,7 +206,10 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener) {
         {
             let mut open = shared.open.lock();
             if open.len() >= CONNECTIONS_MAX && !make_room(&mut open) {
-                tracing::warn!(%from, "peer connection refused: {CONNECTIONS_MAX} are open");
+                tracing::warn!(
+                    %from,
+                    "rejected a peer connection: the limit of {CONNECTIONS_MAX} is reached"
+                );
                 continue;
             }
             let stream = Arc::clone(&stream);

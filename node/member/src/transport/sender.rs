@@ -1,10 +1,12 @@
-//! The outgoing half of a peer: one connection that we dial, and a bounded backlog.
+//! The outgoing side of the transport: one dialed connection and a bounded backlog per peer.
 //!
-//! The owner of the member writes straight into the socket when that would not block; whatever
-//! does not fit waits in the backlog for the link's own thread, which also dials. A backlog beyond
-//! its bound costs the connection, never the member's time: Raft repeats what matters.
-//! With TLS everything goes through the backlog: the link's own thread encrypts.
-//! Assumes that a chunk holds whole frames. Must not know: what the frames say.
+//! The thread that runs the member writes directly to the socket if that does not block. The rest
+//! waits in the backlog for the link's own thread, which also dials. With TLS, everything passes
+//! through the backlog, because the link's thread does the encryption.
+//!
+//! If the backlog exceeds its limit, the connection is dropped instead of blocking the member. Raft
+//! resends what is needed. This module assumes that each chunk contains complete frames, and does
+//! not interpret them.
 
 use super::dialer::{ConnectError, query_membership};
 use super::hello::{Hello, Purpose};
@@ -293,7 +295,7 @@ impl Link {
             return Err(ConnectError::PeerTooOld { peer, level });
         }
         let life = reply.life.ok_or(ConnectError::Protocol(
-            "it accepts us and does not say which life of the member it is".to_owned(),
+            "the peer accepted the connection but did not send its incarnation".to_owned(),
         ))?;
         self.sink
             .admit(self.local.member, self.peer, life, true)

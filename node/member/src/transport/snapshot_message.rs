@@ -1,6 +1,6 @@
-//! What is said on a connection that carries a snapshot.
+//! The messages on a connection that transfers a snapshot.
 //!
-//! Must not know: what a chunk holds.
+//! This module does not interpret the contents of chunks.
 
 use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};

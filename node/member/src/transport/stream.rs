@@ -1,8 +1,7 @@
-//! A connection to a peer: a socket, with TLS around it where the peer port has that.
+//! A peer connection: a socket, wrapped in TLS if the peer port uses it.
 //!
-//! One thread reads and writes; others may only shut the socket down. Reading and writing go
-//! through a shared reference, as with a plain socket.
-//! Must not know: frames.
+//! One thread reads and writes. Other threads may only shut the socket down. As with a plain
+//! socket, reads and writes use a shared reference. This module does not depend on frames.
 
 use crate::tls::{Port, Side};
 use quorate_api::tls::reason::{explain, explain_io, tls_error};
@@ -75,10 +74,10 @@ impl PeerStream {
     ) -> Result<Self, HandshakeFailure> {
         let broken = |text: String| HandshakeFailure::new(Reason::Protocol, text);
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| broken(format!("{host:?} is neither a DNS name nor an address")))?;
+            .map_err(|_| broken(format!("{host:?} is neither a DNS name nor an IP address")))?;
         let config = port
             .client()
-            .ok_or_else(|| broken("no CA is trusted on the peer port".to_owned()))?;
+            .ok_or_else(|| broken("the peer port has no trusted CA".to_owned()))?;
         let tls = ClientConnection::new(config, name).map_err(|error| explain(&error))?;
         Self::shake_hands(socket, Connection::Client(tls), port).inspect(|_| {
             port.succeeded(Side::Dial);

@@ -1,4 +1,4 @@
-//! The peer protocol between two nodes on loopback.
+//! Tests the peer protocol between two nodes on loopback.
 
 use crate::peer::{HelloRefusal, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;

@@ -1,9 +1,18 @@
-//! Snapshots between members, each on a connection of its own.
+//! Transfers snapshots between members, each on a dedicated connection.
 //!
-//! The sender says what it has, and the receiver which chunks it lacks: a transfer that was cut
-//! goes on where it ended, also with a later snapshot. While the receiver reads what it has, or
-//! installs, it says that it is alive.
-//! Must not know: what a snapshot contains, where its chunks lie.
+//! ```text
+//! sender                               receiver
+//!   ── Offer (manifest) ─────────────────▶
+//!   ◀─ Wanted (missing chunks) ───────────   repeats while
+//!   ── Chunk, Chunk, ..., End ───────────▶   chunks are missing
+//!   ◀─ End (installed index) ─────────────
+//! ```
+//!
+//! The receiver requests only the chunks that it lacks, so an interrupted transfer resumes where it
+//! stopped, even with a later snapshot. While the receiver reads its existing chunks or installs
+//! the snapshot, it sends `Wait` as a keep-alive.
+//!
+//! This module does not know what a snapshot contains or where its chunks are stored.
 
 use super::dialer::{ConnectError, connect_snapshot};
 use super::frame::FrameReader;
@@ -111,7 +120,9 @@ pub fn send_snapshot(
         match read(&mut reader)? {
             SnapshotMessage::Wait if beats < BEATS_MAX => beats += 1,
             SnapshotMessage::Wait => {
-                return Err(TransferError::Protocol("the peer does not come to an end"));
+                return Err(TransferError::Protocol(
+                    "timed out waiting for the peer to process the snapshot",
+                ));
             }
             SnapshotMessage::Wanted { ranges } => {
                 let numbers = ranges
@@ -129,10 +140,14 @@ pub fn send_snapshot(
             }
             SnapshotMessage::End { last: installed } if installed == last => return Ok(last),
             SnapshotMessage::End { .. } => {
-                return Err(TransferError::Protocol("the peer did not install it"));
+                return Err(TransferError::Protocol(
+                    "the peer did not install the snapshot",
+                ));
             }
             SnapshotMessage::Offer { .. } | SnapshotMessage::Chunk { .. } => {
-                return Err(TransferError::Protocol("the peer sends a snapshot itself"));
+                return Err(TransferError::Protocol(
+                    "the peer sent snapshot data instead of a response",
+                ));
             }
         }
     }
@@ -163,7 +178,7 @@ pub(super) fn receive(
         }
         Err(error) => {
             counters.snapshot_receive_failures.inc();
-            tracing::warn!(%from, %error, "snapshot not received");
+            tracing::warn!(%from, %error, "failed to receive a snapshot");
         }
     }
 }
@@ -181,7 +196,9 @@ fn receive_all(
         manifest,
     } = read(reader)?
     else {
-        return Err(TransferError::Protocol("the first message is no offer"));
+        return Err(TransferError::Protocol(
+            "the first message is not a snapshot offer",
+        ));
     };
     let last = meta.last.index;
     let mut said_ms = sink.now_ms();
@@ -210,7 +227,7 @@ fn receive_all(
     let installed = incoming.install(beat)?;
     write(writer, &SnapshotMessage::End { last: installed })?;
     if installed < last {
-        return Err(TransferError::Protocol("it was not installed"));
+        return Err(TransferError::Protocol("the snapshot was not installed"));
     }
     Ok(installed)
 }

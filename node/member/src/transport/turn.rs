@@ -1,6 +1,6 @@
-//! One snapshot at a time: two that arrive would write into the same files.
+//! Admits one incoming snapshot at a time, because two would write to the same files.
 //!
-//! Must not know: what a snapshot is.
+//! This module does not depend on the snapshot itself.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

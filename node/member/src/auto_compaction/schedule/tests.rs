@@ -1,4 +1,4 @@
-//! Schedules against a world that is made up: time, writes, leadership and settings as arguments.
+//! Tests the compaction schedule with simulated time, writes, leadership and settings.
 
 use super::*;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! Two members that have applied different values under the same entry find that out.
+//! Tests that two members detect that they applied different values for the same entry.
 
 use super::fixture::{TestCore, entry, put};
 use crate::core::comparison::Comparison;

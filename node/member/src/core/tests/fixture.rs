@@ -1,5 +1,4 @@
-//! A member's core without threads, log or network: the test is its disk, its clock and its
-//! peers.
+//! A core without threads, log or network. The test acts as its disk, clock and peers.
 
 use crate::RequestError;
 use crate::config::InitialMember;

@@ -1,4 +1,4 @@
-//! Who is sent a history in the place of a damaged one.
+//! Tests which members are sent a snapshot to replace a damaged revision log.
 
 use super::fixture::TestCore;
 use crate::core::input::Input;

@@ -1,5 +1,4 @@
-//! The core alone: what it refuses, what it bounds, and what it does about a log that it cannot
-//! read.
+//! Tests the core's rejections and limits, and its handling of a log that it cannot read.
 
 use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
@@ -52,7 +51,7 @@ fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
         lone.tick();
     }
     assert_eq!(lone.core.applied().index, before, "nothing was flushed");
-    assert!(lone.core.leads(), "ticks and Raft go on");
+    assert!(lone.core.leads(), "ticks and Raft continue");
     let mut refused = lone.propose(b"one more");
     lone.turn();
     let refused = refused.try_recv().unwrap();
@@ -63,7 +62,7 @@ fn f12_applying_pauses_while_the_state_on_disk_is_behind_and_goes_on_after() {
         lone.tick();
         assert!(
             lone.core.applied().index > applied,
-            "it goes on after a flush"
+            "it continues after a flush"
         );
         assert!(unsynced(&lone) < TAIL_BYTES_MAX + 4096);
     }
@@ -338,7 +337,10 @@ fn a_member_may_stop_when_enough_voters_are_left_that_have_answered_and_are_whol
         commit: LogIndex(1),
         needs_snapshot: false,
     };
-    assert!(!may_stop(&lone, other), "nobody has answered this leader");
+    assert!(
+        !may_stop(&lone, other),
+        "no member has responded to this leader"
+    );
     answer(&mut lone, follower, whole);
     assert!(may_stop(&lone, other));
     assert!(!may_stop(&lone, follower), "{other} may be dead");
@@ -371,7 +373,7 @@ fn a_membership_is_shown_with_the_index_of_the_entry_that_brought_it() {
     };
     append(&mut lone, leader, 1, vec![removal], 1);
     // Whoever sees three members must not be told the index that stands for two.
-    assert_eq!(shown(&lone), (1, false, 3), "in force, and not applied");
+    assert_eq!(shown(&lone), (1, false, 3), "in effect, but not applied");
     append(&mut lone, leader, 2, Vec::new(), 2);
     assert_eq!(shown(&lone), (2, true, 2));
 }

@@ -1,4 +1,4 @@
-//! What peers send that cannot be true.
+//! Tests that impossible messages from peers are dropped.
 
 use super::fixture::{TestCore, entry, put};
 use quorate_raft::{EntryId, LogIndex, Message, RoleKind, Term};

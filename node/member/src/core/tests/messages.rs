@@ -1,4 +1,4 @@
-//! What saves messages, and whom it must not keep waiting.
+//! Tests the optimizations that save messages, and that they do not delay waiting clients.
 
 use super::fixture::TestCore;
 use crate::RequestError;

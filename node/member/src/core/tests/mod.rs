@@ -1,4 +1,4 @@
-//! The core alone, without threads, log or network.
+//! Tests the core in isolation, without threads, log or network.
 
 mod comparison;
 pub mod fixture;

@@ -1,4 +1,4 @@
-//! What peers say against a member, and what follows.
+//! Tests how a member reacts when its peers reject it.
 
 use super::fixture::TestCore;
 use crate::Phase;
@@ -22,10 +22,7 @@ fn a_minority_that_says_removed_ends_nobody() {
     refuse(&mut lone, me, peers[0], HelloRefusal::Removed);
     refuse(&mut lone, me, 77, HelloRefusal::Removed);
     lone.tick();
-    assert!(
-        !lone.core.removed,
-        "one of two, and somebody who is no voter"
-    );
+    assert!(!lone.core.removed, "one of two voters, and a non-voter");
     assert_eq!(lone.core.status().phase, Phase::Joined);
     refuse(&mut lone, me, peers[1], HelloRefusal::Removed);
     assert!(lone.core.removed);
@@ -35,7 +32,7 @@ fn a_minority_that_says_removed_ends_nobody() {
     alone.tick();
     assert!(
         !alone.core.removed && alone.core.leads(),
-        "it believes nobody"
+        "it trusts no peer"
     );
 }
 

@@ -1,4 +1,4 @@
-//! What a member says of itself.
+//! Tests the status that a member reports.
 
 use super::fixture::{TestCore, raft_config};
 

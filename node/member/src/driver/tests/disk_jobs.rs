@@ -1,5 +1,6 @@
-//! The driver and its disk without a thread between them: the test says how much of what was asked
-//! for is done when the process ends, and how time passes.
+//! Tests the driver and its disk jobs without a disk thread.
+//!
+//! The test controls time, and how many jobs have completed when the process exits.
 
 use super::install::{driver_with, member, open, running, state, wal};
 use crate::auto_compaction::tests::HandClock;
@@ -131,7 +132,7 @@ fn a_process_that_ends_between_any_two_jobs_of_its_disk_applies_nothing_uncommit
         let (applied, _) = applied_after(&base, &new, jobs_max);
         assert!(
             applied == id(1, 1) || applied.term == Term(2),
-            "ended after {jobs_max} of {jobs} jobs, it applies {applied}, which nobody has committed"
+            "ended after {jobs_max} of {jobs} jobs, it applies {applied}, which is not committed"
         );
     }
 }
@@ -150,9 +151,9 @@ fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
         driver.turn(&mut Vec::new()).err()
     });
     let Some(Ended::Failed(why)) = ended else {
-        panic!("the disk hangs, and the member goes on: {ended:?}");
+        panic!("the disk hangs, but the member keeps running: {ended:?}");
     };
-    assert!(why.contains("hangs"), "{why}");
+    assert!(why.contains("is not responding"), "{why}");
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
     while driver.core.raft().durable() < LogIndex(LAST) {
         let completions = &driver.shared.turns.inbox;
         completions.wait_and_drain(&mut batch, Duration::from_secs(10));
-        assert!(!batch.is_empty(), "the log did not go on");
+        assert!(!batch.is_empty(), "the log did not advance");
         clock.advance(TICK);
         driver.turn(&mut batch).expect("nor does it now");
     }

@@ -1,6 +1,7 @@
-//! Snapshots between members: who may send one and in which term, and the installation cut at every
-//! change it makes to the disk: state, log and core agree afterwards, and are the old ones or the
-//! new ones.
+//! Tests which members may send a snapshot in which term, and crashes during installation.
+//!
+//! The installation is interrupted at every disk operation. Afterward, the state, the log and the
+//! core must agree, and be either all old or all new.
 
 use crate::config::InitialMember;
 use crate::core::Core;
@@ -640,7 +641,7 @@ fn n05_a_member_whose_history_does_not_become_durable_any_more_stops_with_the_re
     store.log().allow_durable(LogIndex(NEW));
     while matches!(store.log().flush_step(), Ok(Flushed::Worked)) {}
     let Err(Ended::Failed(why)) = driver.ticks(u64::MAX / 2) else {
-        panic!("it goes on")
+        panic!("it continues")
     };
     assert!(why.contains("damaged") && why.contains("start"), "{why}");
 }

@@ -1,4 +1,4 @@
-//! The driver on a disk that fails as the test says, with peers that are the test.
+//! Tests the driver on a disk with injected faults. The test acts as the peers.
 
 mod disk_jobs;
 pub mod install;

@@ -1,5 +1,5 @@
-//! Transfers of snapshots on a real connection: the test is the sender, and the receiver's clock
-//! jumps.
+//! Tests snapshot transfers over a real connection. The test is the sender, and it advances the
+//! receiver's clock.
 
 use super::install::{
     LEADER_LIFE, NEW, TERM, driver_with, follower, hear_leader, hear_leader_of, install_whole,

@@ -1,4 +1,4 @@
-//! A peer that moved or began anew is found by its own call.
+//! Tests that a peer that moved or restarted is found through its incoming connection.
 
 use super::*;
 use crate::peer::PeerMessage;

@@ -1,4 +1,4 @@
-//! The bytes of messages: fixed, cut, with something left over, and hostile.
+//! Tests the message encoding with fixed bytes, and with truncated, trailing and malicious input.
 
 use super::*;
 use crate::config::{URL_BYTES_MAX, URLS_MAX};

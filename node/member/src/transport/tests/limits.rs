@@ -1,4 +1,4 @@
-//! What a stranger may cost, and what is counted.
+//! Tests the resource limits for unauthenticated callers, and the transport's metrics.
 
 use super::*;
 use crate::peer::PeerMessage;
@@ -113,5 +113,5 @@ fn traffic_and_connections_are_counted_per_peer() {
     assert_eq!(out.active.get(), 0);
     let before = out.sent_failures.get();
     a.send(2, &PeerMessage::Ping { sent_ns: 3 });
-    assert_eq!(out.sent_failures.get(), before + 1, "nobody is there");
+    assert_eq!(out.sent_failures.get(), before + 1, "no peer is listening");
 }

@@ -1,4 +1,4 @@
-//! Peers over TLS: the same messages, and nobody else.
+//! Tests that TLS carries the same messages, and admits only peers.
 
 use super::super::receiver::CONNECTIONS_MAX;
 use super::*;
@@ -89,7 +89,7 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     let text = ask(&plain.url(), secure.tls.as_ref())
         .unwrap_err()
         .to_string();
-    assert!(text.contains("speaks TLS to its peers only"), "{text}");
+    assert!(text.contains("requires TLS for peers"), "{text}");
     // Each by a URL with the wrong scheme: what arrives is not understood.
     let wrong = plain.url().replace("http:", "https:");
     let text = ask(&wrong, secure.tls.as_ref()).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Who is believed at first contact, and what the others are told.
+//! Tests which callers are trusted at first contact, and what a rejected caller learns.
 
 use super::*;
 use crate::peer::{HelloRefusal, PeerMessage};
