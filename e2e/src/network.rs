@@ -1,7 +1,7 @@
 //! The network of a run. Nothing leads out of it.
 //!
-//! The first node and the control plane use the run's own namespace. Each extra node has a namespace
-//! that is linked to it, and the first node routes between them.
+//! The first node and the control plane use the run's own namespace. Each extra node has a
+//! namespace that is linked to it, and the first node routes between them.
 
 use crate::shell_in;
 use crate::topology::{Family, Node, Topology};

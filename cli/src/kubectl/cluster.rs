@@ -67,7 +67,7 @@ impl Kubectl {
             .map_err(|why| Failure::refused(format!("kubectl did not print JSON: {why}")))
     }
 
-    /// Returns whether an operator Deployment is available, or `None` if the user may not list them.
+    /// Returns whether an operator Deployment is available, or `None` if that is unknown.
     pub async fn has_operator(&self) -> Option<bool> {
         let selector = "--selector=app.kubernetes.io/name=quorate-operator";
         let list = self

@@ -1,4 +1,4 @@
-//! Requests to the operator. Each command shows what will happen and writes one annotation or field.
+//! Requests to the operator. Each command writes one annotation or field.
 
 use clap::Args;
 use http_body_util::{BodyExt as _, Limited};

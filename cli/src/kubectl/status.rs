@@ -1,4 +1,4 @@
-//! `kubectl quorate status`: shows a cluster's health, its problems and their remedies on one screen.
+//! `kubectl quorate status`: shows a cluster's health, its problems and their remedies.
 
 use std::process::ExitCode;
 

@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 /// What was not in effect when a generation became ready.
 pub type Broken = Arc<Mutex<Vec<String>>>;
 
-/// Returns a callback for the watch of a KvCluster, which compares the live objects with the spec at
-/// the moment at which `kubectl wait --for=condition=Ready` would return.
+/// Returns a callback for the watch of a KvCluster, which compares the live objects with the spec
+/// at the moment at which `kubectl wait --for=condition=Ready` would return.
 pub fn watch_ready(kube: &Kube, namespace: &str, broken: &Broken) -> Each {
     let (kube, namespace, broken) = (kube.clone(), namespace.to_owned(), broken.clone());
     let mut checked = Value::Null;

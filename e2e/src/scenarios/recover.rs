@@ -174,7 +174,7 @@ impl OldDirectory {
         let mut log = String::new();
         wait::until("the old directory is fenced", STEP_MAX, || {
             log = cluster.kubectl(&["logs", &pod]).unwrap_or_default();
-            log.contains("is of an epoch that has ended")
+            log.contains("its data is from an earlier epoch")
         })
         .with_context(|| format!("the log of {pod}:\n{log}"))?;
         let read = cluster.quorate(&pod, &["get", "w0-000000000", "--serializable"]);

@@ -190,7 +190,8 @@ pub struct ServiceSpec {
     /// Where traffic from outside is sent: to any node (`Cluster`) or only to members on the node
     /// that received it (`Local`). `Local` needs type `NodePort` or `LoadBalancer`.
     pub external_traffic_policy: TrafficPolicy,
-    /// Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns one.
+    /// Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns
+    /// one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<i32>,

@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn crd_is_small_enough_for_client_side_apply() {
-        // kubectl stores the object as JSON in an annotation, and annotations are limited to 256 KiB.
+        // kubectl stores the object as JSON in an annotation, which is limited to 256 KiB.
         let json = serde_json::to_string(&crd().expect("json")).expect("text");
         assert!(json.len() < 200 << 10, "{} bytes of JSON", json.len());
     }

@@ -2,7 +2,8 @@
 //!
 //! The stamp on a volume names its cluster. A PVC that was recreated for a retained
 //! PersistentVolume has no stamp. In that case the operator starts the members, and records the
-//! identity only after a quorum of them has reported it (H71). A member changes no data by starting.
+//! identity only after a quorum of them has reported it (H71). A member changes no data by
+//! starting.
 
 use super::{Facts, Latch, Note, Reason, Step, note};
 use crate::ids::{ClusterUuid, Slot};

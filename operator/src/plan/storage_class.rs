@@ -19,7 +19,8 @@ pub fn is_move(replace: &Replace) -> bool {
 
 /// Deletes a StatefulSet with another class, and keeps its pods. `raise_slots` recreates it.
 ///
-/// This also runs during a replacement, so that the user can correct a class that provides no volume.
+/// This also runs during a replacement, so that the user can correct a class that provides no
+/// volume.
 pub(super) fn template(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let is_due = facts
         .observed

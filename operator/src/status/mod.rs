@@ -159,8 +159,8 @@ fn quorum_status(facts: &Facts, inputs: &Inputs, previous: &KvClusterStatus) -> 
     }
 }
 
-/// Returns `True`, `False` or `Unknown`. The membership comes from a linearizable read, which proves
-/// a quorum even if a new leader has not heard from every follower yet (H68).
+/// Returns `True`, `False` or `Unknown`. The membership comes from a linearizable read, which
+/// proves a quorum even if a new leader has not heard from every follower yet (H68).
 fn quorum_state(facts: &Facts, inputs: &Inputs) -> &'static str {
     match facts.membership {
         Some(_) => "True",

@@ -222,7 +222,7 @@ fn a_learner_that_does_not_catch_up() {
 #[test]
 fn a_spec_that_is_not_valid() {
     let (world, before) = serving();
-    let why = "spec.config: --election-timeout=1000 is shorter than five times \
+    let why = "spec.config: --election-timeout=1000 must be at least five times \
                --heartbeat-interval=2000";
     let observed = observe(&world, &Troubles::new());
     let decided = plan(&world.desired, &observed, &[]);

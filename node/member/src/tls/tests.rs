@@ -274,7 +274,7 @@ fn files_that_cannot_be_used_are_named_at_the_start() {
                 trusted_ca_file: Some(file("good.key")),
                 ..good.clone()
             },
-            "good.key holds no certificate",
+            "good.key contains no certificate",
         ),
         (
             PortTls {

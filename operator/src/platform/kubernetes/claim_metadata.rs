@@ -22,8 +22,8 @@ struct Copied {
     annotations: Vec<String>,
 }
 
-/// Returns the annotations that keep Argo CD from deleting a PVC. When it tracks resources by label,
-/// it considers the PVCs part of an Application that has the cluster's name (H70).
+/// Returns the annotations that keep Argo CD from deleting a PVC. When it tracks resources by
+/// label, it considers the PVCs part of an Application that has the cluster's name (H70).
 pub(super) fn protection() -> Texts {
     let pairs = [
         ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),

@@ -12,7 +12,8 @@ use crate::crd::MEMBER_CONTAINER;
 use crate::ids::UnixMs;
 use crate::observed::{LifeState, Pending};
 
-/// A run of this length ends a series of crashes. The kubelet resets its backoff after the same time.
+/// A run of this length ends a series of crashes. The kubelet resets its backoff after the same
+/// time.
 pub(super) const STAYED_UP_MS: i64 = 600_000;
 /// The most characters of a last log line that are shown.
 const LAST_WORDS_MAX: usize = 300;

@@ -15,7 +15,8 @@ use super::platform::Kubernetes;
 const NAME_FIELD: &str = "metadata.name";
 
 /// The last segments of the label keys that identify a single node, as in `kubernetes.io/hostname`
-/// and `openebs.io/nodename`. A zone or a pool without nodes is not lost: an autoscaler may add one.
+/// and `openebs.io/nodename`. A zone or a pool without nodes is not lost: an autoscaler may add
+/// one.
 const NODE_KEYS: [&str; 5] = ["host", "hostname", "node", "nodeid", "nodename"];
 
 impl Kubernetes {

@@ -75,8 +75,8 @@ impl Kubernetes {
         }
     }
 
-    /// Compares the StorageClass of a PVC with the spec. A spec without a class accepts any, because
-    /// the default class of a Kubernetes cluster can change.
+    /// Compares the StorageClass of a PVC with the spec. A spec without a class accepts any,
+    /// because the default class of a Kubernetes cluster can change.
     async fn other_class(
         &self,
         claim: &PersistentVolumeClaim,

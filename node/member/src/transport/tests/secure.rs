@@ -116,7 +116,7 @@ fn both_ends_say_why_a_certificate_was_refused() {
             foreign.leaf("stranger", LOCAL),
             "unknown_authority",
             "does not trust the CA",
-            "foreign",
+            "unknown CA",
         ),
     ] {
         let (bad, _) = port(&leaf, &ca);
