@@ -1,4 +1,4 @@
-# Three members on Kubernetes. What is left out has a default: encryption, for instance, is on.
+# A cluster of three members on Kubernetes. Omitted fields have defaults. TLS is enabled by default.
 #   kubectl apply -f deploy/examples/kubernetes.yaml
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster

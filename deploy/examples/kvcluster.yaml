@@ -1,5 +1,5 @@
 # Three members on this machine:  cargo run -- up deploy/examples/kvcluster.yaml
-# Change replicas and save to scale. For Kubernetes there is kubernetes.yaml.
+# To scale, change replicas and save the file. For Kubernetes, use kubernetes.yaml.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:
@@ -8,7 +8,7 @@ spec:
   replicas: 3
   storage:
     size: 1Gi
-  # Members on one machine talk over loopback, in the clear. On Kubernetes, encryption is the default.
+  # Local members use loopback without TLS. On Kubernetes, TLS is enabled by default.
   tls:
     peer: {mode: Disabled}
     client: {mode: Disabled}

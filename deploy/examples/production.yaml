@@ -6,7 +6,7 @@ metadata:
   name: orders
   namespace: data
 spec:
-  # Five tolerate two failures: one planned, one not.
+  # Five members can survive a failure during maintenance.
   replicas: 5
   version: 0.1.1
   image:
@@ -15,17 +15,18 @@ spec:
   storage:
     size: 20Gi
     storageClassName: fast
-    # No second pod can mount the volume, not even on the same node.
+    # No other pod can mount the volume, even on the same node.
     accessMode: ReadWriteOncePod
-    # The data outlives this object.
+    # Keep the PVCs if this object is deleted.
     whenDeleted: Retain
     whenScaled: Delete
   resources:
-    # Memory holds the key index: about 140 bytes per key above the key itself.
+    # Memory holds the key index. See docs/sizing.md. There is no CPU limit, because throttling
+    # can cause elections.
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 4Gi}
   scheduling:
-    # Never two members in one zone more than in another: a zone may fail.
+    # Spread the members evenly over the zones. With three zones, the cluster survives losing one.
     topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
@@ -38,15 +39,14 @@ spec:
   podMetadata:
     annotations:
       team.example.com/owner: payments
-  # Time for a leader to hand over before its pod goes.
+  # Time for a leader to transfer leadership and shut down.
   terminationGracePeriodSeconds: 60
-  # Writes are refused with NOSPACE above this: a quarter of the volume. The rest is for what is
-  # replaced and not yet cleaned up, and for a second copy while a member catches up.
+  # Writes are rejected with NOSPACE above this size. Keep it at or below a quarter of the volume.
   quotaBackendBytes: 5368709120
-  # One hour of history for watchers and readers of the past.
+  # Keep one hour of history for watchers and for reads at earlier revisions.
   autoCompaction: {mode: Periodic, retention: 1h}
   tls:
-    # The operator keeps a CA for each and renews certificates without a restart.
+    # The operator creates separate CAs for peers and clients, and renews the certificates.
     peer: {mode: OperatorManaged}
     client: {mode: OperatorManaged, clientAuth: Required}
   update:
@@ -54,7 +54,7 @@ spec:
     minReadySeconds: 10
     progressDeadline: 10m
   repair:
-    # A volume that is gone is replaced without asking; whatever might come back is reported.
+    # Replace a member automatically only if its data is lost. Report the other failures.
     lostVolume: Replace
     nodeGone: Report
     crashLoop: Report

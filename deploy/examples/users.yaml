@@ -1,5 +1,5 @@
-# A cluster whose clients must be users. It waits for the Secrets `shop-root` and `shop-reports`, each
-# with a key `password`: see docs/operate.md.
+# A cluster with authentication enabled. It waits for the Secrets `shop-root` and `shop-reports`,
+# which each need the key `password`. See docs/users.md.
 apiVersion: quorate.dev/v1alpha1
 kind: KvCluster
 metadata:
@@ -9,9 +9,9 @@ spec:
   auth:
     enabled: true
     rootSecretName: shop-root
-    # All users but root: any other is deleted.
+    # The operator deletes every other user except root.
     users:
-      # The certificate of the Secret `shop-client-credentials`, in the namespace `default`.
+      # The common name of the certificate in `shop-client-credentials`, in the namespace `default`.
       - name: shop.default.client
         roles: [orders]
       - name: reports

@@ -17,11 +17,21 @@ use std::time::Duration;
 
 const PAGES: &[&str] = &[
     "README.md",
+    "docs/backup.md",
+    "docs/connect.md",
     "docs/install.md",
-    "docs/operate.md",
+    "docs/labels.md",
+    "docs/lifecycle.md",
+    "docs/monitoring.md",
+    "docs/operator-on-kubernetes.md",
+    "docs/quorum-loss.md",
+    "docs/replace-member.md",
     "docs/runbook.md",
-    "docs/security.md",
+    "docs/scale.md",
+    "docs/tls.md",
     "docs/troubleshooting.md",
+    "docs/upgrades.md",
+    "docs/users.md",
 ];
 /// The clusters that the pages speak of, and their namespace.
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];

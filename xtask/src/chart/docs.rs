@@ -14,11 +14,25 @@ const SOURCES: [&str; 4] = [
     "operator/src/status/ready.rs",
     "operator/src/plan/mod.rs",
 ];
-const DOCUMENTS: [&str; 5] = [
+const DOCUMENTS: [&str; 19] = [
+    "docs/backup.md",
+    "docs/connect.md",
     "docs/install.md",
-    "docs/operate.md",
-    "docs/troubleshooting.md",
+    "docs/labels.md",
+    "docs/lifecycle.md",
+    "docs/monitoring.md",
+    "docs/operator-on-kubernetes.md",
+    "docs/production.md",
+    "docs/quorum-loss.md",
+    "docs/replace-member.md",
     "docs/runbook.md",
+    "docs/scale.md",
+    "docs/security.md",
+    "docs/sizing.md",
+    "docs/tls.md",
+    "docs/troubleshooting.md",
+    "docs/upgrades.md",
+    "docs/users.md",
     "charts/quorate-operator/README.md",
 ];
 
