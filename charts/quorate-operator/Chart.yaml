@@ -1,6 +1,6 @@
 apiVersion: v2
 name: quorate-operator
-description: The operator that keeps every KvCluster quorate - replicated key-value stores that speak the etcd v3 API.
+description: The Kubernetes operator for Quorate, a replicated key-value store that serves the etcd v3 API.
 type: application
 # `cargo xtask fix` copies both versions and the image tag below from Cargo.toml.
 version: 0.1.1

@@ -1,31 +1,31 @@
-# Every value of the chart, with its default. values.schema.json refuses what is not listed here;
-# the table in README.md is made from these comments by `cargo xtask fix`.
+# All values of the chart, with their defaults. values.schema.json rejects any other value.
+# `cargo xtask fix` generates the table in README.md from these comments.
 
 image:
-  # Registry and repository of the operator's image. Members have the same one, by spec.image of their KvCluster.
+  # Registry and repository of the operator's image. Set the members' image in `spec.image` of each KvCluster.
   repository: quorate/quorate
-  # Tag. Empty: the chart's appVersion.
+  # Image tag. If empty, the chart's appVersion is used.
   tag: ""
-  # Digest, as in `sha256:…`. It takes precedence over the tag.
+  # Image digest, such as `sha256:…`. It takes precedence over the tag.
   digest: ""
-  # When to pull: IfNotPresent, Always or Never.
+  # Image pull policy: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Secrets with the registry's credentials, as in `[{name: registry}]`.
+# Image pull Secrets, such as `[{name: registry}]`.
 imagePullSecrets: []
 
-# Replaces the chart's name in the names of objects.
+# Overrides the chart's name in object names.
 nameOverride: ""
-# Replaces the whole name of objects.
+# Overrides the full name of the objects.
 fullnameOverride: ""
 
-# Number of operator pods. One is active, the others stand by. More than 1 needs leaderElection.enabled.
+# Number of operator pods. One is active, and the others are on standby. More than one requires `leaderElection.enabled`.
 replicas: 1
 
-# Namespaces whose KvClusters are managed. Empty: all namespaces, with a ClusterRole. Otherwise one Role
-# for each namespace named here, and no cluster-wide permission but those of rbac.clusterReads.
+# Namespaces whose KvClusters the operator manages, with a Role in each. If empty, it manages all namespaces
+# with a ClusterRole.
 watchNamespaces: []
-# Label selector of the KvClusters that are managed, as in `tier=production`. Empty: all.
+# Label selector for the KvClusters to manage, such as `tier=production`. If empty, all are managed.
 watchSelector: ""
 
 leaderElection:
@@ -37,14 +37,15 @@ logLevel: info
 # Log format: json or text.
 logFormat: json
 
-# Number of KvClusters that are reconciled at the same time.
+# Maximum number of KvClusters that are reconciled concurrently.
 maxConcurrentReconciles: 8
-# DNS domain of the Kubernetes cluster. Empty: members find each other by names that end in `.svc`.
+# DNS domain of the Kubernetes cluster, such as `cluster.local`. If empty, member addresses and
+# certificates use names that end in `.svc`.
 clusterDomain: ""
 
-# Additional arguments of `quorate operator run`.
+# Additional arguments for `quorate operator run`.
 extraArgs: []
-# Additional environment variables, as in `[{name: HTTPS_PROXY, value: …}]`.
+# Additional environment variables, such as `[{name: HTTPS_PROXY, value: …}]`.
 extraEnv: []
 
 resources:
@@ -57,25 +58,25 @@ resources:
     # Memory limit.
     memory: 256Mi
 
-# Labels that a node must have.
+# Node selector of the operator's pods.
 nodeSelector: {}
-# Taints that the operator's pods tolerate.
+# Tolerations of the operator's pods.
 tolerations: []
 # Affinity of the operator's pods.
 affinity: {}
 # Topology spread constraints of the operator's pods.
 topologySpreadConstraints: []
-# Priority class. Empty: the default one.
+# PriorityClass of the operator's pods.
 priorityClassName: ""
 # Labels added to the operator's pods.
 podLabels: {}
 # Annotations added to the operator's pods.
 podAnnotations: {}
-# Seconds that the operator is given to finish its work and to release its Lease.
+# Seconds that the operator has to finish its work and release its Lease.
 terminationGracePeriodSeconds: 30
 
 podSecurityContext:
-  # Refuse to run as root.
+  # Require a user other than root.
   runAsNonRoot: true
   # User ID of the process. On OpenShift, set it to null.
   runAsUser: 65532
@@ -86,88 +87,89 @@ podSecurityContext:
     type: RuntimeDefault
 
 securityContext:
-  # Let the process gain more privileges than its parent.
+  # Allow the process to gain more privileges than its parent.
   allowPrivilegeEscalation: false
   # Mount the root file system read-only.
   readOnlyRootFilesystem: true
   capabilities:
-    # Capabilities that are dropped.
+    # Linux capabilities to drop.
     drop: [ALL]
 
 serviceAccount:
   # Create the operator's ServiceAccount.
   create: true
-  # Its name. Empty: the name of the release's objects, or `default` when it is not created.
+  # Name of the ServiceAccount. If empty, it is the release's full name, or `default` if `create` is false.
   name: ""
-  # Its annotations.
+  # Annotations of the ServiceAccount.
   annotations: {}
 
 rbac:
-  # Create Roles and RoleBindings.
+  # Create the operator's roles and role bindings.
   create: true
-  # Add KvClusters to the built-in roles view, edit and admin.
+  # Add permissions for KvClusters to the built-in roles view, edit and admin.
   aggregate: true
-  # Let the operator read Nodes, PersistentVolumes and StorageClasses, which have no namespace.
-  # Without that, what depends on them is reported as Unknown.
+  # Allow the operator to read Nodes, PersistentVolumes and StorageClasses. It needs them to detect
+  # deleted nodes, and to check that a volume can be expanded.
   clusterReads: true
 
 crds:
   # Install and update the CustomResourceDefinition with the chart.
   enabled: true
-  # Keep it, and with it every KvCluster, when the chart is uninstalled.
+  # Keep the CustomResourceDefinition, and therefore every KvCluster, when the chart is uninstalled.
   keep: true
 
 podDisruptionBudget:
-  # Create a PodDisruptionBudget, if there is more than one replica.
+  # Create a PodDisruptionBudget for the operator if it has more than one replica.
   enabled: true
 
 networkPolicy:
-  # Create a NetworkPolicy that allows only ingress to the HTTP port and egress to DNS, the Kubernetes API and members.
+  # Create a NetworkPolicy for the operator. It allows ingress only to the HTTP port, and egress only to
+  # DNS, the Kubernetes API and the members.
   enabled: false
-  # Sources allowed on the HTTP port, as NetworkPolicy peers. Empty: any.
+  # NetworkPolicy peers that may connect to the HTTP port. If empty, any source may connect.
   metricsFrom: []
-  # Ports of the Kubernetes API.
+  # Ports of the Kubernetes API server.
   apiServerPorts: [443, 6443]
 
 metrics:
   service:
     # Create a Service for the operator's HTTP port.
     enabled: true
-    # Its annotations.
+    # Annotations of the Service.
     annotations: {}
   serviceMonitor:
-    # Create a ServiceMonitor for the operator. Needs the CustomResourceDefinitions of the Prometheus operator.
+    # Create a ServiceMonitor for the operator. This requires the Prometheus Operator's CRDs.
     enabled: false
     # Scrape interval.
     interval: 30s
-    # Labels by which your Prometheus selects it.
+    # Labels that your Prometheus uses to select the ServiceMonitor.
     labels: {}
   podMonitor:
     # Create a PodMonitor for the members of all clusters.
     enabled: false
     # Scrape interval.
     interval: 30s
-    # Labels by which your Prometheus selects it.
+    # Labels that your Prometheus uses to select the PodMonitor.
     labels: {}
   prometheusRule:
-    # Create a PrometheusRule with the alerts of deploy/alerts.
+    # Create a PrometheusRule with the alerts in deploy/alerts.
     enabled: false
-    # Labels by which your Prometheus selects it.
+    # Labels that your Prometheus uses to select the PrometheusRule.
     labels: {}
-    # Where the runbook is, in front of `#anchor`. Set it to the address of your copy.
+    # URL of your copy of the runbook. Each alert appends its own `#anchor`.
     runbookURL: docs/runbook.md
   dashboards:
-    # Create a ConfigMap for each Grafana dashboard of deploy/dashboards.
+    # Create a ConfigMap for each Grafana dashboard in deploy/dashboards.
     enabled: false
-    # Labels by which Grafana's sidecar finds them.
+    # Labels that Grafana's sidecar uses to find the ConfigMaps.
     labels:
       grafana_dashboard: "1"
-    # Annotations, such as the folder.
+    # Annotations of the ConfigMaps, such as the Grafana folder.
     annotations:
       grafana_folder: Quorate
 
 policies:
-  # Warn in `kubectl apply` about an even number of members, volumes that are deleted with the cluster, and disabled TLS.
+  # Make `kubectl apply` warn about an even number of members, `whenDeleted: Delete`, and disabled TLS.
   warnings: true
   # Reject the deletion of a KvCluster, its PVCs and their namespace, unless the KvCluster and the PVCs have the annotation `quorate.dev/allow-deletion: "true"`.
   deletionProtection: false

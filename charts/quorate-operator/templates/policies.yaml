@@ -1,7 +1,7 @@
 {{- $name := include "quorate.fullname" . }}
 {{- $labels := include "quorate.labels" . }}
 {{- if .Values.policies.warnings }}
-# Things that are allowed and that people regret: said at once, where they are typed.
+# Warns in `kubectl apply` about settings that are valid but risky.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -9,7 +9,7 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 spec:
-  # Advice must not stand in anybody's way.
+  # A warning must never block a request.
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
@@ -23,11 +23,11 @@ spec:
         "spec.replicas: " + string(object.spec.replicas) + " members tolerate no more failures than "
         + string(object.spec.replicas - 1) + "; use an odd number"
     - expression: object.spec.storage.whenDeleted != 'Delete'
-      message: "spec.storage.whenDeleted: Delete: the data goes when this object is deleted"
+      message: "spec.storage.whenDeleted is Delete, so deleting this KvCluster also deletes its data"
     - expression: object.spec.tls.client.mode != 'Disabled'
-      message: "spec.tls.client.mode: Disabled: clients and members talk in the clear"
+      message: "spec.tls.client.mode is Disabled, so client traffic is not encrypted"
     - expression: object.spec.tls.peer.mode != 'Disabled'
-      message: "spec.tls.peer.mode: Disabled: members talk to each other in the clear"
+      message: "spec.tls.peer.mode is Disabled, so traffic between members is not encrypted"
     - expression: "!has(object.spec.repair.corruptMember)"
       message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---

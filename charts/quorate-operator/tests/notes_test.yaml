@@ -1,4 +1,4 @@
-suite: what people are told
+suite: notes and the Helm test
 release: {name: quorate, namespace: quorate-system}
 tests:
   - it: says where it is and what comes next
@@ -20,7 +20,7 @@ tests:
     template: NOTES.txt
     set: {watchNamespaces: [a, b]}
     asserts:
-      - matchRegexRaw: {pattern: 'KvClusters of: a, b'}
+      - matchRegexRaw: {pattern: 'KvClusters in these namespaces: a, b'}
   - it: warns where uninstalling takes every cluster along
     template: NOTES.txt
     set: {crds.keep: false}

@@ -1,5 +1,5 @@
-# When each alert about members fires and when it does not. Every test asks which alerts fire at a moment;
-# an empty list means that none does. Run by `cargo xtask chart`.
+# Tests of the member alerts. Each test lists the alerts that fire at a given time.
+# An empty list means that none fires. `cargo xtask chart` runs them.
 rule_files: [../members.yaml]
 evaluation_interval: 1m
 tests:
@@ -196,7 +196,7 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="QuorateInsufficientMembers", cluster="orders"}', value: 1}
-  - name: an etcd that is not ours is none of our business, however ill it is
+  - name: an unhealthy etcd in another job raises no alert
     interval: 1m
     input_series:
       - series: 'up{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
@@ -241,7 +241,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
-  - name: no member knows a leader
+  - name: no member has a leader
     interval: 1m
     input_series:
       - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -320,7 +320,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 12m
         exp_samples: []
-  - name: a member restarts again and again
+  - name: a member restarts repeatedly
     interval: 1m
     input_series:
       - series: 'process_start_time_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -333,7 +333,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 55m
         exp_samples: []
-  - name: two requests of a hundred fail
+  - name: 2% of requests fail
     interval: 1m
     input_series:
       - series: 'grpc_server_handled_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", grpc_type="unary", grpc_service="etcdserverpb.KV", grpc_method="Put", grpc_code="OK"}'
@@ -368,7 +368,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateRequestsFailing", cluster="orders"}', value: 1}
           - {labels: '{alertname="QuorateRequestsFailingBadly", cluster="orders"}', value: 1}
-  - name: what a client did wrong is not counted against us
+  - name: client errors raise no alert
     interval: 1m
     input_series:
       - series: 'grpc_server_handled_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", grpc_type="unary", grpc_service="etcdserverpb.KV", grpc_method="Put", grpc_code="OK"}'
@@ -409,7 +409,7 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="QuorateProposalsFailing", cluster="orders"}', value: 1}
-  - name: a member refuses requests
+  - name: a member rejects requests
     interval: 1m
     input_series:
       - series: 'quorate_server_refused_overload_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -545,7 +545,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateVolumeFull", cluster="orders"}', value: 1}
           - {labels: '{alertname="QuorateVolumeNearlyFull", cluster="orders"}', value: 1}
-  - name: without a quota there is nothing to reach
+  - name: a member without a quota raises no quota alert
     interval: 1m
     input_series:
       - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
@@ -556,7 +556,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 3h
         exp_samples: []
-  - name: a damaged history is not replaced
+  - name: a damaged history is not repaired
     interval: 1m
     input_series:
       - series: 'quorate_history_damaged{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'

@@ -1,5 +1,5 @@
-# When each alert about clusters and about the operator fires and when it does not. Every test asks which
-# alerts fire at a moment; an empty list means that none does. Run by `cargo xtask chart`.
+# Tests of the cluster and operator alerts. Each test lists the alerts that fire at a given time.
+# An empty list means that none fires. `cargo xtask chart` runs them.
 rule_files: [../operator.yaml]
 evaluation_interval: 1m
 tests:
@@ -137,7 +137,7 @@ tests:
         eval_time: 33m
         exp_samples:
           - {labels: '{alertname="QuorateOperationStalled", cluster="orders"}', value: 1}
-  - name: foreign data is reported at once
+  - name: foreign data is reported immediately
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -152,7 +152,7 @@ tests:
         eval_time: 7m
         exp_samples:
           - {labels: '{alertname="QuorateForeignData", cluster="orders"}', value: 1}
-  - name: a volume is wrong
+  - name: storage is not ready
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -167,7 +167,7 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="QuorateStorageNotReady", cluster="orders"}', value: 1}
-  - name: a volume could not be read, which is not yet wrong
+  - name: an unknown storage condition raises no alert
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -180,7 +180,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
-  - name: nothing goes on for half an hour
+  - name: a cluster is stalled for 30 minutes
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -195,7 +195,7 @@ tests:
         eval_time: 31m
         exp_samples:
           - {labels: '{alertname="QuorateStalled", cluster="orders"}', value: 1}
-  - name: members that cannot be seen are no lost quorum
+  - name: unreachable members are not reported as quorum loss
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -212,7 +212,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateUnseen", cluster="orders"}', value: 1}
-  - name: encryption is not in force
+  - name: TLS is not ready
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -255,7 +255,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples: []
-  - name: nobody holds the Lease
+  - name: no operator holds the Lease
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -272,7 +272,7 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="QuorateOperatorNotLeading"}', value: 1}
-  - name: passes fail
+  - name: reconciliations fail
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -287,7 +287,7 @@ tests:
         eval_time: 22m
         exp_samples:
           - {labels: '{alertname="QuorateReconcileErrors"}', value: 1}
-  - name: passes are slow
+  - name: reconciliations are slow
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -306,7 +306,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateReconcileSlow"}', value: 1}
-  - name: a hibernated cluster pages nobody
+  - name: a hibernated cluster raises no alert
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -367,7 +367,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateCertificateExpires", cluster="orders"}', value: 1}
           - {labels: '{alertname="QuorateCertificateExpiresSoon", cluster="orders"}', value: 1}
-  - name: a rolling update comes to its end
+  - name: a rolling update finishes
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
@@ -378,7 +378,7 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: []
-  - name: a rolling update does not come to its end
+  - name: a rolling update does not finish
     interval: 1m
     input_series:
       - series: 'up{job="quorate-operator"}'
