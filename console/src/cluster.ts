@@ -161,7 +161,8 @@ export function healthOf(cluster: Cluster, error?: Error): Health {
   const quorum = Math.floor(voters.length / 2) + 1;
   const votes = `Reachable voters: ${reachable} of ${voters.length}. A quorum needs ${quorum}.`;
   const leader = status.members.find((it) => it.leader);
-  if (!leader) return health("bad", "No leader", `Writes wait until a leader is elected. ${votes}`);
+  if (!leader)
+    return health("bad", "No leader", `Writes cannot succeed until a leader is elected. ${votes}`);
   if (status.errors.length) return health("bad", "Alarm", status.errors.map(explained).join(" "));
 
   const lost = status.members.filter((it) => !isReachable(cluster, it)).map(memberName);

@@ -93,7 +93,12 @@ export function Members({ value, error, reload }: Loaded<Cluster>) {
     ask({
       title: `Make ${to.name} the leader`,
       verb: "Transfer leadership",
-      children: <p>{status.name} becomes a follower. Requests may be delayed briefly.</p>,
+      children: (
+        <p>
+          {status.name} becomes a follower. Requests that are in progress may be delayed or may need
+          a retry.
+        </p>
+      ),
       act: () =>
         call("maintenance/transfer-leadership", { targetID: String(BigInt(`0x${to.id}`)) }),
     });

@@ -16,7 +16,7 @@ import { Badge } from "./parts";
 import { RecentChanges } from "./recent";
 import { SAMPLE_MS, record, recorded } from "./samples";
 
-const rate = (value: number) => (value > 0 && value < 10 ? value.toFixed(1) : count(value));
+const rate = (value: number) => (value > 0 && value < 9.95 ? value.toFixed(1) : count(value));
 
 /** The first bucket of the histogram ends at 1 ms, and the last starts at 8.192 s. */
 function latency(ms: number): string {

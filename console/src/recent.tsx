@@ -92,7 +92,7 @@ async function addProvenance(change: Change, signal: AbortSignal): Promise<void>
 }
 
 async function refresh(feed: Feed, spans: Span[], status: Status, signal: AbortSignal) {
-  const oldest = Math.max(feed.revision, status.compact_revision, 1) + 1;
+  const oldest = Math.max(feed.revision + 1, status.compact_revision, 2);
   if (!spans.length || oldest > status.revision) return feed.changes;
   const known = new Map(feed.changes.map((it) => [it.revision, it]));
   let total = 0;
@@ -155,7 +155,7 @@ export function RecentChanges({ status }: { status: Status }) {
         <span class="dim small">{is_root ? "Cluster" : "Keys you can read"}</span>
       </div>
       <Problem error={error} />
-      {changes?.length === 0 && <p class="dim">No keys have changed recently.</p>}
+      {changes?.length === 0 && <p class="dim">No changes were found in the latest revisions.</p>}
       <ul class="list">
         {changes?.map((it) => (
           <Row key={it.revision} change={it} />

@@ -124,12 +124,13 @@ export async function underLoad(store, action) {
   const client = async (id) => {
     for (let at = 0; !isOver; at++) {
       const key = `shop/carts/${1000 * id + (at % 200)}`;
-      await store.put(key, JSON.stringify({ items: at }));
-      for (let reads = 0; reads <= id; reads++) await store.get(key);
+      // A request may fail during a leader change.
+      await store.put(key, JSON.stringify({ items: at })).catch(() => {});
+      for (let reads = 0; reads <= id; reads++) await store.get(key).catch(() => {});
       await pause(50 + 30 * Math.sin(Date.now() / 5000));
     }
   };
-  const clients = Promise.allSettled([1, 2].map(client));
+  const clients = Promise.all([1, 2].map(client));
   try {
     await action();
   } finally {
