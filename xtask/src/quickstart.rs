@@ -5,14 +5,12 @@
 //! The README's commands do not run a second time. Instead, each must also be in one of the two
 //! quickstarts. The end-to-end scenario `manual` runs the Kubernetes commands.
 
-mod transcript;
-
 use anyhow::{Context, Result, bail, ensure};
+use quorate_support::transcript::{self, Step};
 use quorate_support::{http, shell, wait};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
-use transcript::Step;
 
 const LOCAL: &str = "docs/quickstart.md";
 const KUBERNETES: &str = "docs/quickstart-kubernetes.md";

@@ -1,6 +1,6 @@
 //! The commands of the manual, given to a real API server as they are printed.
 //!
-//! What the README says about Kubernetes is done for real, as a newcomer does it. Everything else
+//! The Kubernetes quickstart is executed, and its output is compared with the page. Everything else
 //! that changes something is only tried (`--dry-run=server`): that it is accepted is shown here,
 //! what it does by the other scenarios.
 
@@ -8,15 +8,12 @@ use super::chart::create_namespace;
 use super::cluster::plain;
 use super::{Kube, now, seconds_since};
 use anyhow::{Context, Result, ensure};
-use quorate_support::shell;
-use quorate_support::wait;
+use quorate_support::{shell, transcript};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 const PAGES: &[&str] = &[
-    "README.md",
     "docs/backup.md",
     "docs/connect.md",
     "docs/install.md",
@@ -36,14 +33,11 @@ const PAGES: &[&str] = &[
 /// The clusters that the pages speak of, and their namespace.
 const CLUSTERS: &[&str] = &["demo", "orders", "example"];
 const NAMESPACE: &str = "data";
-/// Where the README is followed.
+const QUICKSTART: &str = "docs/quickstart-kubernetes.md";
+/// The namespace in which the quickstart runs.
 const NEWCOMER: &str = "newcomer";
-/// The part of it that is followed.
-const FOLLOWED: &str = "## On Kubernetes\n";
-/// What the test cluster has done in its own way: the image is there, and so is the operator.
+/// The quickstart's commands that are skipped. The test cluster has the image and the operator.
 const DONE: &[&str] = &["docker ", "kind ", "helm "];
-/// How long a forwarded port may take to be open.
-const FORWARDED_MAX: Duration = Duration::from_secs(30);
 /// Verbs that change something.
 const CHANGES: &[&str] = &[
     "annotate", "apply", "delete", "drain", "label", "patch", "scale",
@@ -60,10 +54,9 @@ const ELSEWHERE: &[&str] = &[
     "rollout",
 ];
 
-/// The README leads to a cluster that takes a write, and every other command that the manual prints
-/// is accepted.
+/// The quickstart works as shown, and the API server accepts every other command in the manual.
 pub fn commands(kube: &Kube) -> Result<()> {
-    follow_readme(kube)?;
+    follow_quickstart(kube)?;
     create_namespace(kube, NAMESPACE)?;
     // Nobody has to run for this: paused clusters have no pods.
     for name in CLUSTERS {
@@ -159,16 +152,16 @@ fn typed(kube: &Kube, config: &Path, folder: &Path, line: &str) -> Command {
     command
 }
 
-/// Runs it to its end and returns what it wrote on standard error.
-fn run(mut command: Command) -> Result<String> {
+/// Runs a command that must succeed.
+fn run(mut command: Command) -> Result<()> {
     let output = command.output().context("cannot start a shell")?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{}", said.trim());
-    Ok(said.into_owned())
+    Ok(())
 }
 
-/// Does what the README says, one command after the other. None may warn of anything.
-fn follow_readme(kube: &Kube) -> Result<()> {
+/// Runs the commands of the quickstart, which include those of the README.
+fn follow_quickstart(kube: &Kube) -> Result<()> {
     create_namespace(kube, NEWCOMER)?;
     let config = in_namespace(kube, NEWCOMER)?;
     // Files that the commands write do not belong into the tree.
@@ -178,71 +171,20 @@ fn follow_readme(kube: &Kube) -> Result<()> {
         symlink(shell::root().join("deploy"), folder.join("deploy"))?;
     }
     let start = now();
-    let mut forwarded = Vec::new();
-    let steps = steps_of(&shell::read(&shell::root().join("README.md"))?);
-    ensure!(steps.len() >= 6, "the README has only {steps:?}");
-    let done = steps.iter().try_for_each(|step| {
-        let here = |line: &str| typed(kube, &config, &folder, line);
-        if let Some(line) = step.strip_suffix(" &") {
-            let mut command = here(&format!("exec {line}"));
-            forwarded.push(command.stdout(Stdio::null()).spawn()?);
-            return Ok(());
-        }
-        if !forwarded.is_empty() {
-            return wait::until("it succeeds", FORWARDED_MAX, || run(here(step)).is_ok());
-        }
-        let said = run(here(step))?;
-        ensure!(!said.contains("Warning"), "it warns: {said}");
-        Ok(())
-    });
-    for mut child in forwarded {
-        child.kill()?;
-        child.wait()?;
-    }
-    done.context("the README's commands for Kubernetes")?;
+    let mut steps = transcript::parse(&shell::read(&shell::root().join(QUICKSTART))?)?;
+    steps.retain(|step| !DONE.iter().any(|tool| step.command.starts_with(tool)));
+    ensure!(steps.len() >= 6, "{QUICKSTART} has only {steps:?}");
+    let sh = |script: &str| typed(kube, &config, &folder, script);
+    transcript::run(&steps, &sh).context(QUICKSTART)?;
     let (count, seconds) = (steps.len(), seconds_since(start));
-    println!("  {count} commands of the README lead to a write in {seconds:.1} s");
+    println!("  {count} commands of the quickstart work as shown, in {seconds:.1} s");
     let args = ["delete", "namespace", NEWCOMER, "--wait=false"];
     kube.kubectl(&args).map(drop)
-}
-
-/// The commands of the part that is followed; a loop is one of them.
-fn steps_of(readme: &str) -> Vec<String> {
-    let part = readme.split(FOLLOWED).nth(1).unwrap_or_default();
-    let part = part.split("\n## ").next().unwrap_or_default();
-    let blocks = part.split("```").skip(1).step_by(2);
-    let mut steps: Vec<String> = Vec::new();
-    for line in blocks.flat_map(str::lines).filter(|line| !line.is_empty()) {
-        match steps.last_mut() {
-            Some(step) if step.starts_with("for ") && !step.ends_with("done") => {
-                step.push('\n');
-                step.push_str(line);
-            }
-            _ => steps.push(line.to_owned()),
-        }
-    }
-    steps.retain(|step| !DONE.iter().any(|tool| step.starts_with(tool)));
-    steps
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_readme_is_followed_command_by_command() {
-        let readme = "## One\n```\na\n```\n## On Kubernetes\n```\nhelm install\nkubectl b\n```\n\
-                      ```\nfor c in d; do\n  e $c\ndone\nf &\n```\n## Two\n```\ng\n```\n";
-        assert_eq!(
-            steps_of(readme),
-            ["kubectl b", "for c in d; do\n  e $c\ndone", "f &"]
-        );
-        let ours = steps_of(&shell::read(&shell::root().join("README.md")).unwrap());
-        assert!(
-            ours.iter().any(|step| step.starts_with("kubectl wait")),
-            "{ours:?}"
-        );
-    }
 
     #[test]
     fn commands_are_found_in_blocks_and_sentences_and_only_tried() {

@@ -6,7 +6,8 @@ use anyhow::{Context, Result, ensure};
 use quorate_support::{shell, wait};
 
 const MANIFEST: &str = "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {name: demo}\n\
-                        spec:\n  storage: {size: 1Gi, storageClassName: retained}\n";
+                        spec:\n  storage: {size: 1Gi, storageClassName: retained}\n  \
+                        tls: {client: {mode: Disabled}}\n";
 const NAMESPACE: &str = "shop";
 const MANUAL: &str = "docs/storage.md";
 

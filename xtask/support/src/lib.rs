@@ -9,4 +9,5 @@ pub mod http;
 pub mod packages;
 pub mod releases;
 pub mod shell;
+pub mod transcript;
 pub mod wait;

@@ -12,8 +12,8 @@
 //! Each command runs in a new shell, which first repeats the earlier `export` commands. A command
 //! that ends with `&` runs until the end of the page, and the next one is retried while it starts.
 
+use crate::wait;
 use anyhow::{Context, Result, ensure};
-use quorate_support::wait;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
