@@ -5551,7 +5551,7 @@ spec:
           rule: >-
             oldSelf.hasValue() || !has(self.spec.clientSecrets) ||
             self.spec.clientSecrets.all(s, s.format == 'ClusterAPI' ||
-            ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, s.name != self.metadata.name + '-' + own))
+            ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, !s.name.endsWith('-' + own) || s.name.substring(0, size(s.name) - size(own) - 1) != self.metadata.name))
     selectableFields:
     - jsonPath: .spec.version
     served: true

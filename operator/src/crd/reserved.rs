@@ -53,7 +53,8 @@ pub(super) fn rules() -> Vec<Reserved> {
             rule: format!(
                 "oldSelf.hasValue() || !has(self.spec.clientSecrets) || \
                  self.spec.clientSecrets.all(s, s.format == 'ClusterAPI' || {secrets}.all(own, \
-                 s.name != self.metadata.name + '-' + own))"
+                 !s.name.endsWith('-' + own) || s.name.substring(0, size(s.name) - size(own) - 1) \
+                 != self.metadata.name))"
             ),
             message:
                 "spec.clientSecrets names one of the operator's own Secrets; choose another name"
