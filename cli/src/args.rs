@@ -1,17 +1,17 @@
-//! The argument tree: every command and the options that it accepts.
+//! The argument tree: every command, and the groups in which `--help` lists them.
 //!
-//! Each command declares its own options in `commands/<command>.rs`, and the shared ones are in
+//! Each command declares its own options in `commands/<command>.rs`, and the shared options are in
 //! `options`. Commands do not import this file.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-use crate::commands;
 use crate::options::Common;
+use crate::{commands, etcdctl};
 
-/// A replicated, durable key-value store that speaks the etcd v3 API.
+/// A replicated, durable key-value store that serves the etcd v3 API.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
@@ -23,7 +23,7 @@ use crate::options::Common;
     after_help = EXAMPLES
 )]
 pub struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
     /// Options that every command accepts.
@@ -33,116 +33,183 @@ pub struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate up                                     run a cluster on this machine
-  quorate put greeting hello                     write a key
-  quorate get greeting                           read it back
-  quorate ls                                     what is there
-  quorate member list                            who is in the cluster
+  quorate up                    start a cluster on this machine
+  quorate put greeting hello    write a key
+  quorate get greeting          read the key
+  quorate member list           list the members of the cluster
+  quorate help put              show the options and examples of a command
 
-Exit codes: 0 done; 1 refused or failed; 2 wrong usage; 3 outcome of a write unknown;
-4 data directory refused.";
+Exit codes:
+  0  Success.
+  1  The request failed or was rejected.
+  2  The arguments or the input are invalid.
+  3  The outcome of a write is unknown.
+  4  The data directory cannot be used.";
 
-/// The verbs.
+/// The sections of `--help`, with the commands in each.
+const GROUPS: [(&str, &str); 9] = [
+    ("Key-Value", "put get del list ls du edit txn watch"),
+    ("History", "history diff blame revert compact"),
+    ("Lease and Lock", "lease lock elect"),
+    (
+        "Backup and Migration",
+        "snapshot export import sync migrate",
+    ),
+    ("Authentication", "auth user role"),
+    (
+        "Cluster Management",
+        "member move-leader feature-level alarm defrag",
+    ),
+    (
+        "Troubleshooting",
+        "status endpoint-health hashkv top bench probe report wal",
+    ),
+    ("Server", "up node operator"),
+    ("Other", "context shell completion version"),
+];
+
+/// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Write the value of a key.
+    #[command(alias = "set")]
     Put(commands::put::PutArgs),
-    /// Read one key or a range of keys.
+    /// Read a key or a range of keys.
     Get(commands::get::GetArgs),
-    /// Show when a key was changed, and by whom.
+    /// Show when a key changed and who changed it.
     History(commands::history::HistoryArgs),
-    /// Delete one key or a range of keys.
+    /// Delete a key or a range of keys.
+    #[command(alias = "rm")]
     Del(commands::del::DelArgs),
-    /// List the keys under a prefix, page by page, all at one revision.
+    /// List all keys with a prefix.
     List(commands::list::ListArgs),
-    /// Show one level of the keys, as a tree.
+    /// List one level of the key hierarchy.
     Ls(commands::tree::LsArgs),
-    /// Show which folders take the room.
+    /// Show disk usage by key prefix.
     Du(commands::tree::DuArgs),
-    /// Change a value in an editor.
+    /// Edit a value in a text editor.
     Edit(commands::edit::EditArgs),
     /// Show who wrote each line of a value, and when.
     Blame(commands::blame::BlameArgs),
-    /// Show what has changed in a key, or under a prefix.
+    /// Compare a key or a prefix between two revisions.
     Diff(commands::diff::DiffArgs),
-    /// Make a key, or all under a prefix, as they were.
+    /// Restore the earlier values of a key or a prefix.
     Revert(commands::diff::RevertArgs),
-    /// Print keys as lines of JSON.
+    /// Export keys as JSON Lines.
     Export(commands::export::ExportArgs),
-    /// Write the keys of an export.
+    /// Import keys that were exported from Quorate, etcd or Consul.
     Import(commands::import::ImportArgs),
-    /// Make a prefix equal to a directory or to another prefix.
+    /// Synchronize a prefix with a directory or another prefix.
     Sync(commands::sync::SyncArgs),
-    /// Run a transaction read from standard input.
+    /// Run a transaction.
     Txn(commands::txn::TxnArgs),
-    /// Drop the history before a revision.
+    /// Discard the history before a revision.
+    #[command(alias = "compaction")]
     Compact(commands::compact::CompactArgs),
-    /// Print the changes of keys as they happen.
+    /// Watch a key or a range of keys for changes.
     Watch(commands::watch::WatchArgs),
-    /// Grant, keep alive, show and revoke leases.
+    /// Grant, renew, inspect and revoke leases.
     Lease(commands::lease::LeaseArgs),
-    /// Hold a lock, perhaps while a command runs.
+    /// Acquire a lock, optionally for the duration of a command.
     Lock(commands::lock::LockArgs),
-    /// Stand in an election, or follow it.
+    /// Campaign in a leader election, or observe one.
     Elect(commands::lock::ElectArgs),
-    /// Show and change users.
+    /// Manage users.
     User(commands::auth::UserArgs),
-    /// Show and change roles and their permissions.
+    /// Manage roles and their permissions.
     Role(commands::auth::RoleArgs),
-    /// Switch authentication on or off.
+    /// Enable or disable authentication.
     Auth(commands::auth::AuthArgs),
-    /// Show and change who is in the cluster.
+    /// List, add, promote, update and remove members.
     Member(commands::member::MemberArgs),
-    /// Hand leadership to another voter.
+    /// Transfer leadership to another voting member.
     MoveLeader(commands::move_leader::MoveLeaderArgs),
-    /// Show the feature level and the members' versions, or raise the level.
+    /// Show or raise the cluster's feature level.
     FeatureLevel(commands::feature_level::FeatureLevelArgs),
-    /// Show what each member says about itself.
+    /// Show the status of each endpoint.
     Status(commands::status::StatusArgs),
-    /// Check that each member answers a linearizable read.
+    /// Check that each endpoint serves a linearizable read.
     EndpointHealth(commands::endpoint_health::EndpointHealthArgs),
-    /// Show which keys are being written, and how fast.
+    /// Run status, endpoint-health or hashkv by its name in etcdctl.
+    #[command(
+        hide = true,
+        subcommand,
+        after_help = "Example:\n  quorate endpoint status --cluster"
+    )]
+    Endpoint(EndpointCommand),
+    /// Show the write rate by key prefix.
     Top(commands::top::TopArgs),
-    /// Write a support bundle without keys, values and secrets.
+    /// Write a support bundle that has no keys, values or secrets.
     Report(commands::report::ReportArgs),
-    /// Judge a disk, a network or a cluster before production.
+    /// Benchmark a disk, a network or a cluster.
     Bench(commands::bench::BenchArgs),
-    /// Check that members hold the same keys.
+    /// Compare the key-value hashes of the endpoints.
     Hashkv(commands::maintenance::HashkvArgs),
-    /// Show and disarm alarms.
+    /// List and disarm alarms.
     Alarm(commands::maintenance::AlarmArgs),
-    /// Have members of etcd give free space back.
+    /// Defragment etcd members (Quorate members do not need it).
     Defrag(commands::maintenance::DefragArgs),
-    /// Save, check and restore backups.
+    /// Save, inspect and restore snapshots.
     Snapshot(commands::snapshot::SnapshotArgs),
-    /// Copy a running etcd into this cluster.
+    /// Copy a running etcd cluster into this cluster.
     Migrate(commands::migrate::MigrateArgs),
-    /// Wait until a health page says yes.
+    /// Wait until an HTTP health endpoint reports success.
     Probe(commands::probe::ProbeArgs),
-    /// Type verbs at a prompt, with completion of keys.
+    /// Run commands at an interactive prompt.
     Shell(commands::shell::ShellArgs),
-    /// Keep the options of several clusters under names.
+    /// Manage named connection settings for clusters.
     Context(commands::context::ContextArgs),
-    /// Run the cluster of a KvCluster manifest as processes on this machine.
+    /// Run a local cluster from a KvCluster manifest.
     Up(commands::up::UpArgs),
-    /// Run one member (accepts the flags and ETCD_* variables of etcd).
+    /// Run one member, with etcd's flags and ETCD_* variables.
     #[command(
         disable_help_flag = true,
         after_help = "\
 Examples:
   quorate node --id node1 --port 8001 --peers localhost:8002,localhost:8003
-  quorate node --help                             every flag"
+  quorate node --help    list all flags"
     )]
     Node(RawArgs),
-    /// Run the operator on Kubernetes, print its resource, check manifests.
+    /// Run the Kubernetes operator, or validate a manifest.
     Operator(commands::operator::OperatorArgs),
-    /// Look into the write-ahead log of a stopped member.
+    /// Inspect the write-ahead log of a stopped member.
     Wal(commands::wal::WalArgs),
     /// Print the version.
     #[command(after_help = "Examples:\n  quorate version\n  quorate version -o json")]
     Version,
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
     Completion(commands::completion::CompletionArgs),
+}
+
+/// The subcommands of `etcdctl endpoint`.
+#[derive(Debug, Subcommand)]
+pub enum EndpointCommand {
+    /// The same as `quorate status`.
+    Status(commands::status::StatusArgs),
+    /// The same as `quorate endpoint-health`.
+    Health(commands::endpoint_health::EndpointHealthArgs),
+    /// The same as `quorate hashkv`.
+    Hashkv(commands::maintenance::HashkvArgs),
+}
+
+/// Returns the argument tree. Its help lists the commands in [`GROUPS`], which clap cannot do.
+pub fn tree() -> clap::Command {
+    let tree = Cli::command();
+    let (header, literal) = (
+        tree.get_styles().get_header(),
+        tree.get_styles().get_literal(),
+    );
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (group, names) in GROUPS {
+        template += &format!("\n{header}{group} Commands:{header:#}\n");
+        for name in names.split(' ') {
+            let about = tree.find_subcommand(name).and_then(|it| it.get_about());
+            let about = about.map(ToString::to_string).unwrap_or_default();
+            template += &format!("  {literal}{name:<16}{literal:#} {about}\n");
+        }
+    }
+    template += &format!("\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
+    tree.help_template(template)
 }
 
 impl Command {
@@ -162,10 +229,10 @@ impl Command {
     }
 }
 
-/// Arguments handed on as they are.
+/// Arguments that are passed on unchanged.
 #[derive(Args, Debug)]
 pub struct RawArgs {
-    /// Flags of the member, see `quorate node --help`.
+    /// The member's flags. See `quorate node --help`.
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,
@@ -174,16 +241,18 @@ pub struct RawArgs {
     pub args: Vec<OsString>,
 }
 
-/// Prints help (exit code 0) or a mistake (2): clap knows which it is, and where it goes.
+/// Prints help (exit code 0) or a usage error (exit code 2).
 pub fn explain(error: &clap::Error) -> ExitCode {
-    let _ = error.print();
+    match etcdctl::hint(error) {
+        Some(hint) => eprintln!("{hint}"),
+        None => _ = error.print(),
+    }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     #[test]
     fn the_command_line_is_well_formed() {
@@ -191,12 +260,36 @@ mod tests {
     }
 
     #[test]
-    fn every_verb_explains_itself_and_shows_an_example() {
-        for verb in Cli::command().get_subcommands() {
-            let name = verb.get_name();
-            assert!(verb.get_about().is_some(), "`{name}` has no description");
-            let help = verb.clone().render_long_help().to_string();
-            assert!(help.contains("Example"), "`{name} --help` shows no example");
+    fn every_command_has_a_description_and_examples_that_fit_80_columns() {
+        let mut commands = Vec::from_iter(Cli::command().get_subcommands().cloned());
+        for command in &commands {
+            let help = command.clone().render_long_help().to_string();
+            assert!(help.contains("Example"), "{help}");
         }
+        while let Some(command) = commands.pop() {
+            assert!(command.get_about().is_some(), "{command}");
+            let after = command.get_after_help().map(ToString::to_string);
+            for line in after.unwrap_or_default().lines() {
+                assert!(!line.starts_with("  ") || line.len() <= 80, "{line}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
+    fn help_lists_every_command_once_within_80_columns() {
+        let help = tree().render_help().to_string();
+        let (listing, _) = help.split_once("Global options:").unwrap();
+        assert!(listing.lines().all(|line| line.len() <= 80), "{listing}");
+        let listed = listing
+            .lines()
+            .filter_map(|it| it.strip_prefix("  ")?.split(' ').next());
+        let tree = tree();
+        let visible = tree.get_subcommands().filter(|it| !it.is_hide_set());
+        let mut visible = Vec::from_iter(visible.map(clap::Command::get_name));
+        let mut listed = Vec::from_iter(listed);
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, visible);
     }
 }

@@ -1,6 +1,7 @@
-//! Two sets of keys: how they differ, and making one like the other.
+//! Compares two sets of keys, and applies the differences in batched transactions.
 //!
-//! A key is changed only if it still is as it was read. Must not know: which verb asks.
+//! Every write is conditional on the key's modification revision, so a concurrent change is never
+//! overwritten. `diff`, `revert`, `edit`, `import` and `sync` share this code.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -217,8 +218,12 @@ pub async fn try_apply(client: &Client, changes: &[Change]) -> Result<bool, Fail
     Ok(client.again().write(&what, call).await?.succeeded)
 }
 
-/// Makes changes in their order, in as few transactions as fit.
-pub async fn apply(client: &Client, changes: &[Change]) -> Result<(), Failure> {
+/// Applies changes in order, in as few transactions as possible. `applied` gets each batch's size.
+pub async fn apply(
+    client: &Client,
+    changes: &[Change],
+    applied: impl Fn(u64),
+) -> Result<(), Failure> {
     let mut done = 0;
     while let Some(first) = changes.get(done) {
         let mut bytes = 0;
@@ -230,18 +235,19 @@ pub async fn apply(client: &Client, changes: &[Change]) -> Result<(), Failure> {
                 bytes <= BATCH_BYTES
             });
         let batch = &changes[done..done + fits.count().max(1)];
-        let so_far = format!("{done} of {} changes were made before that", changes.len());
+        let so_far = format!("{done} of {} changes were applied", changes.len());
         if !try_apply(client, batch)
             .await
             .map_err(|it| it.and(&so_far))?
         {
             return Err(Failure::refused(format!(
-                "somebody has changed key {}, or one behind it, meanwhile. {so_far}.\n\
-                 Run the command again for the rest.",
+                "another client changed key {} or a later key in its batch. {so_far}.\n\
+                 Run the command again to apply the rest.",
                 shown(&first.key)
             )));
         }
         done += batch.len();
+        applied(batch.len() as u64);
     }
     Ok(())
 }

@@ -1,10 +1,13 @@
-//! Calls to a cluster: which endpoint is asked, what is tried again, and what an error means.
+//! Sends requests to a cluster: endpoint selection, retries, and the wording of errors.
 //!
-//! Two rules carry the safety of every verb. A *read* may be asked again, of any endpoint. A
-//! *write* is handed to one connection at most once: until a connection stands nothing was sent and
-//! another endpoint may be tried; after that only the member's answer tells whether the write
-//! happened, and without an answer the outcome is unknown (exit code 3). Must not know: any
-//! particular verb.
+//! Every command relies on two rules:
+//!
+//! - A read can be retried on any endpoint until the timeout expires.
+//! - A write is sent at most once. Until a connection is established, nothing has been sent and the
+//!   next endpoint can be tried. After that, only the member's response shows whether the write was
+//!   applied. Without a response, the outcome is unknown (exit code 3).
+//!
+//! This module does not depend on any command.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -152,7 +155,7 @@ impl Client {
             }
             if Instant::now() + ROUND_PAUSE >= self.deadline {
                 return Err(Failure::refused(format!(
-                    "{what}: no member answered within {:?} ({last}).\n{}",
+                    "{what}: no member responded within {:?} ({last}).\n{}",
                     self.limit,
                     self.check_endpoints()
                 )));
@@ -187,7 +190,7 @@ impl Client {
             Ok(Err(error @ (Error::NoEndpoint | Error::BadEndpoint { .. }))) => {
                 Err(Status::invalid_argument(error.to_string()))
             }
-            Err(_) => Err(Status::unavailable("no answer in time")),
+            Err(_) => Err(Status::unavailable("the request timed out")),
         }
     }
 
@@ -223,10 +226,10 @@ impl Client {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(error)) => error,
             Err(_) if sent.load(Ordering::Relaxed) => {
-                let why = format!("no answer within {:?}", self.limit);
+                let why = format!("no response within {:?}", self.limit);
                 return Err(outcome_unknown(what, &self.endpoints.to_string(), &why));
             }
-            Err(_) => return Err(self.unreachable(what, "no connection in time")),
+            Err(_) => return Err(self.unreachable(what, "the connection timed out")),
         };
         Err(match error {
             Error::Refused { endpoint, status } => refusal(what, endpoint, &status),
@@ -257,14 +260,14 @@ impl Client {
 
     fn unreachable(&self, what: &str, why: &str) -> Failure {
         Failure::refused(format!(
-            "{what}: no member can be reached ({why}). Nothing was sent.\n{}",
+            "{what}: cannot connect to any member ({why}). Nothing was sent.\n{}",
             self.check_endpoints()
         ))
     }
 
     fn check_endpoints(&self) -> String {
         format!(
-            "Check that the cluster runs and that --endpoints names it (now: {}).",
+            "Check that the cluster is running and that --endpoints is correct (currently {}).",
             self.endpoints
         )
     }
@@ -279,8 +282,7 @@ fn innermost(chain: &str) -> &str {
 /// connection that begins without.
 fn understood(message: &str) -> &str {
     if message.ends_with("http2 error") {
-        "it does not answer as a member does; if it serves TLS, write https:// before it and give \
-         --cacert"
+        "the endpoint did not respond with gRPC; if it serves TLS, use https:// and --cacert"
     } else {
         message
     }
@@ -294,9 +296,9 @@ fn may_ask_another(status: &Status) -> bool {
 
 fn outcome_unknown(what: &str, endpoint: &str, why: &str) -> Failure {
     Failure::OutcomeUnknown(format!(
-        "{what}: outcome unknown: {endpoint} was asked and did not confirm ({why}).\n\
-         The change may or may not have happened and was not repeated. Read the state back \
-         before trying again."
+        "{what}: outcome unknown: the request was sent to {endpoint} and was not confirmed \
+         ({why}).\nThe change may or may not have been applied, and it was not retried. Check the \
+         current state before you try again."
     ))
 }
 
@@ -312,101 +314,107 @@ fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
     };
     let remedy = remedy(text);
     let pause = if remedy.is_empty() { "" } else { "\n" };
-    Failure::refused(format!("{what}: {endpoint} refused: {text}{pause}{remedy}"))
+    Failure::refused(format!(
+        "{what}: {endpoint} rejected the request: {text}{pause}{remedy}"
+    ))
 }
 
-/// Parts of refusals that never change, and what to do about each.
+/// For a request that only the root role may send: replaces the hint to check key permissions.
+pub fn needing_root(failure: Failure) -> Failure {
+    let hint = "This command needs the root role. Log in with --user as a user who has that role.";
+    match failure {
+        Failure::Refused(text) => Failure::Refused(text.replace(CHECK_PERMISSIONS, hint)),
+        other => other,
+    }
+}
+
+const CHECK_PERMISSIONS: &str =
+    "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`.";
+const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on the members.";
+
+/// A fixed part of each of etcd's error texts, and what to do about that error.
 const REMEDIES: &[(&str, &str)] = &[
     (
         "has been compacted",
-        "That revision is gone. Name a later one; `quorate history KEY` shows those that are left.",
+        "Use a later revision. `quorate history KEY` lists the revisions that remain.",
     ),
     (
         "is a future revision",
-        "The store has not come so far. Use a revision it has reached.",
+        "The cluster has not reached that revision. `quorate status` shows the current one.",
     ),
     (
         "database space exceeded",
-        "No member takes more data before there is room for it. See `quorate status`: it says which is full, \
-         the quota or a disk, and what to do. If it names an alarm, `quorate alarm disarm` afterwards.",
+        "Writes are rejected until space is freed. `quorate status` shows whether the quota or a \
+         disk is full. If it reports an alarm, run `quorate alarm disarm` after you free space.",
     ),
-    (
-        "request is too large",
-        "Split the request, or raise --max-request-bytes of the members.",
-    ),
-    (
-        "message larger than max",
-        "Split the request, or raise --max-request-bytes of the members.",
-    ),
+    ("request is too large", SPLIT_REQUEST),
+    ("message larger than max", SPLIT_REQUEST),
     (
         "too many requests",
-        "The cluster is busy and changed nothing. Try again in a moment.",
+        "The cluster is overloaded, and nothing was changed. Try again shortly.",
     ),
     (
         "duplicate key given",
-        "A transaction may write a key once. Merge the operations.",
+        "A transaction can write each key only once. Merge the operations.",
     ),
     (
         "too many operations",
-        "Split the transaction, or raise --max-txn-ops of the members.",
+        "Split the transaction, or raise --max-txn-ops on the members.",
     ),
     (
         "corrupt cluster",
-        "A CORRUPT alarm stops all writes. `quorate alarm list` names the member to replace.",
+        "A CORRUPT alarm blocks all writes. `quorate alarm list` shows which member to replace.",
     ),
     (
         "member not found",
-        "See `quorate member list` for the members there are.",
+        "Run `quorate member list` to see the current members.",
     ),
     (
         "not enough started members",
-        "Bring the members that are down back first.",
+        "Start the members that are down, and then try again.",
     ),
     (
         "unhealthy cluster",
-        "Wait until the members see each other, then try again.",
+        "Wait until all members are connected, and then try again.",
     ),
     (
         "in sync with leader",
-        "The learner has not caught up. Wait, then promote it again.",
+        "The learner has not caught up with the leader. Wait, and then promote it again.",
     ),
-    (
-        "only promote a learner",
-        "That member is a voter already; nothing is left to do.",
-    ),
+    ("only promote a learner", "The member is already a voter."),
     (
         "too many learner members",
-        "Promote or remove the learner there is, then add the next.",
+        "Promote or remove an existing learner before you add another.",
     ),
     (
         "Peer URLs already exists",
-        "Another member has that URL; see `quorate member list`.",
+        "Another member uses that peer URL. See `quorate member list`.",
     ),
     (
         "bad leader transferee",
-        "Only a voter can lead; see `quorate member list`.",
+        "Only a voting member can become the leader. See `quorate member list`.",
     ),
     (
         "user name is empty",
-        "Auth is on. Log in with --user NAME. A certificate is a user only on members that have \
-         --client-cert-auth.",
+        "Authentication is enabled. Log in with --user NAME. A client certificate identifies a \
+         user only if the members run with --client-cert-auth.",
     ),
-    (
-        "permission denied",
-        "`quorate user get NAME` and `quorate role get ROLE` show what a user may do.",
-    ),
+    ("permission denied", CHECK_PERMISSIONS),
     (
         "root user does not",
         "Run `quorate user add root` and `quorate user grant-role root root` first.",
     ),
     (
         "unknown service quorate.",
-        "This needs a member of Quorate; etcd cannot answer it.",
+        "This command needs a Quorate member. etcd does not support it.",
     ),
-    ("not leader", "Leadership has moved. Run the command again."),
+    (
+        "not leader",
+        "The leader has changed. Run the command again.",
+    ),
     (
         "requested lease not found",
-        "The lease has expired or was revoked. `quorate lease list` shows those that exist.",
+        "The lease has expired or was revoked. `quorate lease list` shows the active leases.",
     ),
 ];
 
@@ -436,8 +444,8 @@ mod tests {
         let status = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
         assert_eq!(
             refusal("key \"k\"", "a:1".to_owned(), &status).to_string(),
-            "key \"k\": a:1 refused: mvcc: required revision has been compacted\n\
-             That revision is gone. Name a later one; `quorate history KEY` shows those that are left."
+            "key \"k\": a:1 rejected the request: mvcc: required revision has been compacted\n\
+             Use a later revision. `quorate history KEY` lists the revisions that remain."
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Colours on a terminal, and nowhere else.
+//! ANSI colors, which are used only on a terminal and only if `NO_COLOR` is not set.
 
 use std::io::IsTerminal as _;
 

@@ -1,6 +1,6 @@
-//! Clusters by name: where each is, and with what to show up there. Never a password.
+//! Contexts: named endpoints, user names and TLS options, stored in a JSON file.
 //!
-//! The credentials of a context go to its endpoints and nowhere else.
+//! A context never stores a password. Its credentials are sent only to its own endpoints.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -52,7 +52,7 @@ impl Contexts {
         let wrong = |why: String| {
             let path = path.display();
             Failure::usage(format!(
-                "{path} cannot be read: {why}. Correct it, or delete it."
+                "cannot read {path}: {why}. Fix or delete the file."
             ))
         };
         let mut bytes = Vec::new();
@@ -73,7 +73,9 @@ impl Contexts {
     /// All or nothing, and readable by its owner only.
     pub fn write(&self) -> Result<(), Failure> {
         let path = path().ok_or_else(|| {
-            Failure::usage("there is no home directory; name a file in QUORATE_CONTEXTS.")
+            Failure::usage(
+                "HOME is not set. Set QUORATE_CONTEXTS to the path of the contexts file.",
+            )
         })?;
         let write = || -> std::io::Result<()> {
             let mut folder = std::path::absolute(&path)?;
@@ -83,15 +85,13 @@ impl Contexts {
             writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
             Ok(file.persist(&path).map(drop)?)
         };
-        write().map_err(|why| {
-            Failure::refused(format!("{} cannot be written: {why}.", path.display()))
-        })
+        write().map_err(|why| Failure::refused(format!("cannot write {}: {why}.", path.display())))
     }
 
     pub fn get(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
             Failure::usage(format!(
-                "there is no context {name:?}. See `quorate context list`."
+                "context {name:?} does not exist. See `quorate context list`."
             ))
         })
     }
@@ -118,7 +118,7 @@ pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> 
     if is_given("endpoints") {
         if matches.value_source("context") == Some(ValueSource::CommandLine) {
             return Err(Failure::usage(
-                "--context and --endpoints both say where to connect. Leave out one.",
+                "--context and --endpoints cannot be used together. Omit one of them.",
             ));
         }
         return Ok(common);

@@ -1,4 +1,4 @@
-//! Values as lines for people, how two of them differ, and what is shown before many keys change.
+//! Renders values as text, prints diffs, and previews bulk changes before they are applied.
 
 use std::io::{BufRead as _, IsTerminal as _};
 use std::time::Duration;
@@ -73,7 +73,7 @@ pub fn print(printer: &Printer, change: &Change) -> Result<(), Failure> {
     }
     let [before, after] = sides.map(|side| side.as_ref().map(readable).unwrap_or_default());
     if before == after && change.kind() == "change" {
-        return printer.line("(no difference but in layout)");
+        return printer.line("(only the formatting differs)");
     }
     for hunk in of_lines(&before, &after)
         .unified_diff()
@@ -96,10 +96,10 @@ pub fn print(printer: &Printer, change: &Change) -> Result<(), Failure> {
 /// For a verb that changes many keys.
 #[derive(Args, Debug)]
 pub struct Preview {
-    /// Show what would be done, and do nothing.
+    /// Show the changes without applying them.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short = 'y')]
     pub yes: bool,
 }
@@ -126,17 +126,20 @@ impl Preview {
             &document,
         )?;
         if leased > 0 {
-            eprintln!("Left alone: {} with a lease.", counted(leased, "key"));
+            eprintln!("Skipped {} with a lease.", counted(leased, "key"));
         }
         if changes.is_empty() || self.dry_run {
             eprintln!(
-                "{} to make; nothing was changed.",
+                "{} to apply. Nothing was changed.",
                 counted(changes.len(), "change")
             );
             return Ok(false);
         }
         if asks && !self.yes {
-            confirm(&format!("make {}", counted(changes.len(), "change")), "yes")?;
+            confirm(
+                &format!("apply {}", counted(changes.len(), "change")),
+                "yes",
+            )?;
         }
         Ok(true)
     }
@@ -146,7 +149,8 @@ impl Preview {
 pub fn confirm(act: &str, word: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(format!(
-            "there is nobody to ask whether to {act}. Add --yes. Nothing was changed."
+            "confirmation is required to {act}, but standard input is not a terminal. Add --yes. \
+             Nothing was changed."
         )));
     }
     eprint!("Type {word} to {act}: ");

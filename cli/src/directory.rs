@@ -1,7 +1,7 @@
-//! Keys as the files of a directory.
+//! Writes keys as files in a directory.
 //!
-//! Whoever can write a key chooses its name, so a name leads nowhere outside of the directory: not
-//! by its parts, and not through a link.
+//! Key names are untrusted, because any client that can write a key chooses its name. A name must
+//! never lead outside the directory, either through its path components or through a symlink.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -48,8 +48,8 @@ pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
         let both = folders.find(|it| will_be_file(it));
         if let Some(name) = both.or_else(|| path(key).is_dir().then_some(key)) {
             return Err(Failure::refused(format!(
-                "{} would have to be a file and a directory. Rename one of them, or use \
-                 `quorate export`. Nothing was changed.",
+                "{} would be both a file and a directory. Rename one of the keys, or use `quorate \
+                 export`. Nothing was changed.",
                 shown(name)
             )));
         }
@@ -57,17 +57,18 @@ pub fn has_room(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Changes nothing unless every file is still as it was compared.
-pub fn apply(folder: &Path, changes: &[Change]) -> Result<(), Failure> {
+/// Changes nothing unless every file is still as it was compared. `applied` gets 1 for each file.
+pub fn apply(folder: &Path, changes: &[Change], applied: impl Fn(u64)) -> Result<(), Failure> {
     let failed = |change: &Change, why: io::Error, then: &str| {
         let name = shown(&change.key);
-        Failure::refused(format!("file {name} cannot be written: {why}. {then}."))
+        Failure::refused(format!("cannot write file {name}: {why}. {then}."))
     };
     for change in changes {
         check(folder, change).map_err(|why| failed(change, why, "Nothing was changed"))?;
     }
     changes.iter().try_for_each(|change| {
-        write(folder, change).map_err(|why| failed(change, why, "Those before it were"))
+        applied(1);
+        write(folder, change).map_err(|why| failed(change, why, "The earlier changes were applied"))
     })
 }
 
@@ -102,7 +103,9 @@ fn check(folder: &Path, change: &Change) -> io::Result<()> {
         Ok(now) if before == Some(&now) => Ok(()),
         Err(why) if before.is_none() && matches!(why.kind(), NotFound | NotADirectory) => Ok(()),
         Err(why) if why.kind() != NotFound && !is_link(&why) => Err(why),
-        _ => Err(io::Error::other("somebody has changed it meanwhile")),
+        _ => Err(io::Error::other(
+            "another process changed it during the sync",
+        )),
     }
 }
 
@@ -158,11 +161,16 @@ mod tests {
         let folder = folder.path();
         fs::write(folder.join("b"), "old, and more").unwrap();
         for seen in [None, Some("old")] {
-            let refusal = apply(folder, &[put("a/1", None), put("b", seen)]).unwrap_err();
-            assert!(refusal.to_string().contains("meanwhile"), "{refusal}");
+            let refusal = apply(folder, &[put("a/1", None), put("b", seen)], drop).unwrap_err();
+            assert!(refusal.to_string().contains("during the sync"), "{refusal}");
             assert!(!folder.join("a").exists());
         }
-        apply(folder, &[put("a/1", None), put("b", Some("old, and more"))]).unwrap();
+        apply(
+            folder,
+            &[put("a/1", None), put("b", Some("old, and more"))],
+            drop,
+        )
+        .unwrap();
         assert_eq!(fs::read(folder.join("a/1")).unwrap(), b"new");
     }
 
@@ -170,8 +178,8 @@ mod tests {
     fn a_link_that_has_come_since_is_not_followed() {
         let [folder, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), folder.path().join("a")).unwrap();
-        apply(folder.path(), &[put("a/1", None)]).unwrap_err();
-        apply(&folder.path().join("a"), &[put("1", None)]).unwrap_err();
+        apply(folder.path(), &[put("a/1", None)], drop).unwrap_err();
+        apply(&folder.path().join("a"), &[put("1", None)], drop).unwrap_err();
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
     }
 
@@ -179,9 +187,9 @@ mod tests {
     fn a_folder_goes_with_its_last_file() {
         let folder = tempfile::tempdir().unwrap();
         let mut change = put("a/b/c", None);
-        apply(folder.path(), std::slice::from_ref(&change)).unwrap();
+        apply(folder.path(), std::slice::from_ref(&change), drop).unwrap();
         change.before = change.after.take();
-        apply(folder.path(), &[change]).unwrap();
+        apply(folder.path(), &[change], drop).unwrap();
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 

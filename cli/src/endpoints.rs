@@ -1,6 +1,4 @@
-//! Where members are reached: the list given with `--endpoints`.
-//!
-//! Must not know: which verb uses it, or anything about connections.
+//! Parses and validates the addresses in `--endpoints`. This module opens no connections.
 
 use quorate_api::host::is_host;
 use std::fmt;
@@ -30,7 +28,7 @@ impl Endpoints {
             .collect::<Result<Vec<_>, _>>()?;
         if parsed.len() > ENDPOINTS_MAX {
             return Err(format!(
-                "{} endpoints are listed and {ENDPOINTS_MAX} are the most; list one per member",
+                "{} endpoints exceed the limit of {ENDPOINTS_MAX}; use one per member",
                 parsed.len()
             ));
         }
@@ -78,7 +76,7 @@ impl Endpoint {
     /// Reads `host:port`, `http://host:port`, `https://host:port` or `unix://PATH`.
     pub fn parse(text: &str) -> Result<Endpoint, String> {
         if text.is_empty() {
-            return Err("an endpoint is empty; write host:port, such as localhost:2379".to_owned());
+            return Err("an endpoint is empty; use host:port, such as localhost:2379".to_owned());
         }
         let (secure, rest) = match text.split_once("://") {
             None => (None, text),
@@ -95,11 +93,13 @@ impl Endpoint {
             }
         };
         if rest.contains('@') {
-            return Err("an endpoint has no user or password in it; use --user".to_owned());
+            return Err(
+                "an endpoint cannot contain a user name or password; use --user".to_owned(),
+            );
         }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let Some((host, port)) = rest.rsplit_once(':') else {
-            return Err(format!("endpoint {text:?} has no port; write {rest}:2379"));
+            return Err(format!("endpoint {text:?} has no port; use {rest}:2379"));
         };
         if !host.starts_with('[') && host.contains(':') {
             return Err(format!(
@@ -108,7 +108,7 @@ impl Endpoint {
         }
         if !is_host(host) {
             return Err(format!(
-                "endpoint {text:?} has no usable host; write host:port"
+                "endpoint {text:?} has no valid host; use host:port"
             ));
         }
         match port.parse::<u16>() {
@@ -117,7 +117,7 @@ impl Endpoint {
                 secure,
             }),
             _ => Err(format!(
-                "endpoint {text:?}: {port:?} is no port; use a number from 1 to 65535"
+                "endpoint {text:?}: {port:?} is not a valid port; use a number from 1 to 65535"
             )),
         }
     }

@@ -1,7 +1,7 @@
-//! How a command ends when it does not succeed: one variant per exit code.
+//! The error type of all commands, with one variant for each exit code.
 //!
-//! Every message says what happened, to which input, and what to do. It may quote a server, which
-//! may be anybody's. Must not know: the wire.
+//! A message states what happened, to which input, and what to do. It can quote an untrusted
+//! server, so control characters are escaped when it is displayed.
 
 use crate::text::printable;
 use std::fmt;

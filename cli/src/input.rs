@@ -1,7 +1,7 @@
-//! What the user names: keys, intervals of keys, values from an argument, a file or a stream.
+//! User input: keys, key ranges, and values from an argument, a file or standard input.
 //!
-//! Keys and values are bytes and pass through unchanged, whatever encoding the shell uses.
-//! Must not know: the wire messages, or which verb asks.
+//! Keys and values are bytes. They are passed through unchanged, regardless of the shell's
+//! encoding.
 
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
@@ -22,13 +22,13 @@ pub struct KeyRange {
     /// The key, or the first key of the range.
     #[arg(value_name = "KEY")]
     pub key: OsString,
-    /// End of the range, exclusive.
+    /// The end of the range (exclusive).
     #[arg(value_name = "RANGE_END", conflicts_with_all = ["prefix", "from_key"])]
     pub range_end: Option<OsString>,
-    /// All keys that begin with KEY; an empty KEY means all keys.
+    /// Select all keys with the prefix KEY. An empty KEY selects all keys.
     #[arg(long, conflicts_with = "from_key")]
     pub prefix: bool,
-    /// All keys from KEY on, in byte order.
+    /// Select all keys that are greater than or equal to KEY, in byte order.
     #[arg(long)]
     pub from_key: bool,
 }
@@ -46,14 +46,13 @@ impl KeyRange {
         let end = self.range_end.as_deref().map(OsStr::as_bytes);
         if key.is_empty() {
             return Err(Failure::usage(
-                "the key is empty, and a key has at least one byte.\n\
-                 Give a key, or add --prefix to mean all keys.",
+                "the key is empty. Specify a key, or add --prefix to select all keys.",
             ));
         }
         match end {
             Some(end) if end <= key => Err(Failure::usage(format!(
-                "the range from {} to {} holds no key: its end is not after its start.\n\
-                 Swap the two, or use --prefix.",
+                "the range from {} to {} is empty, because its end is not after its start.\n\
+                 Swap the two keys, or use --prefix.",
                 crate::text::shown(key),
                 crate::text::shown(end)
             ))),
@@ -120,8 +119,19 @@ impl Interval {
         !self.range_end.is_empty()
     }
 
-    /// For messages.
+    /// Describes the range for a message. A range that covers a prefix is shown as that prefix.
     pub fn shown(&self) -> String {
+        if *self == Interval::prefix(b"") {
+            "all keys".to_owned()
+        } else if *self == Interval::prefix(&self.key) {
+            format!("prefix {}", crate::text::shown(&self.key))
+        } else {
+            self.bounds()
+        }
+    }
+
+    /// Describes the range by its start and end.
+    pub fn bounds(&self) -> String {
         let key = crate::text::shown(&self.key);
         match self.range_end.as_slice() {
             [] => format!("key {key}"),
@@ -135,7 +145,7 @@ impl Interval {
 pub fn key_bytes(key: &OsStr) -> Result<Vec<u8>, Failure> {
     if key.is_empty() {
         return Err(Failure::usage(
-            "the key is empty, and a key has at least one byte. Give the key as first argument.",
+            "the key is empty. Specify a key as the first argument.",
         ));
     }
     Ok(key.as_bytes().to_vec())
@@ -145,10 +155,10 @@ pub fn key_bytes(key: &OsStr) -> Result<Vec<u8>, Failure> {
 #[derive(Args, Debug)]
 #[group(required = false, multiple = false)]
 pub struct ValueSource {
-    /// The value; `-` reads it from standard input.
+    /// The value. Use `-` to read it from standard input.
     #[arg(value_name = "VALUE")]
     pub value: Option<OsString>,
-    /// Read the value from a file, byte for byte.
+    /// Read the value from a file, unchanged.
     #[arg(long, value_name = "PATH")]
     pub value_file: Option<PathBuf>,
 }
@@ -187,10 +197,10 @@ fn read_bounded(
     let (mut bytes, bytes_max) = (Vec::new(), mib_max << 20);
     let why = match source.and_then(|it| it.take(bytes_max + 1).read_to_end(&mut bytes)) {
         Ok(len) if len as u64 <= bytes_max => return Ok(bytes),
-        Ok(_) => format!(
-            "holds more than {mib_max} MiB, which is the limit. Check that it is the right input."
-        ),
-        Err(error) => format!("cannot be read: {error}. Check the path; nothing was sent."),
+        Ok(_) => {
+            format!("is larger than the limit of {mib_max} MiB. Check that it is the right input.")
+        }
+        Err(error) => format!("cannot be read: {error}. Check the path. Nothing was sent."),
     };
     Err(Failure::usage(format!("{name} {why}")))
 }
@@ -241,12 +251,7 @@ mod tests {
     fn an_input_beyond_the_limit_is_refused() {
         let endless = std::io::repeat(b'x');
         let refused = read_bounded(Ok(endless), "the pipe", 64);
-        assert!(
-            refused
-                .unwrap_err()
-                .to_string()
-                .contains("more than 64 MiB")
-        );
+        assert!(refused.unwrap_err().to_string().contains("limit of 64 MiB"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! The bridges to the member: running one, and looking into the log of a stopped one.
+//! Entry points into the node crate: `quorate node` and `quorate wal inspect`.
 //!
-//! Everything here hands over and maps the outcome to an exit code; nothing is decided. The client
-//! verbs never come through here.
+//! These functions only pass arguments on and map the result to an exit code. Client commands do
+//! not use them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -29,7 +29,7 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
             let text = arg.to_str().map(str::to_owned);
             text.ok_or_else(|| {
                 let shown = arg.display();
-                Failure::usage(format!("flag {shown} is not UTF-8; use plain text"))
+                Failure::usage(format!("the argument {shown} is not valid UTF-8"))
             })
         })
         .collect::<Result<Vec<_>, _>>()?;
@@ -52,13 +52,13 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
 
 fn run(config: NodeConfig, log: &LogConfig) -> Result<ExitCode, Failure> {
     logging::init(log)
-        .map_err(|error| Failure::refused(format!("the log cannot be opened: {error}")))?;
+        .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
     // The member has threads of its own for everything that costs time; this one waits for signals.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let runtime =
-        runtime.map_err(|error| Failure::refused(format!("the runtime cannot start: {error}")))?;
+    let runtime = runtime
+        .map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))?;
     match runtime.block_on(quorate_node::run(config)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) if error.exit_code() == 4 => {
@@ -74,17 +74,18 @@ pub fn wal(args: &WalArgs, common: &Common) -> Result<(), Failure> {
     let shown = dir.display();
     if !dir.join(WAL_DIR).is_dir() {
         return Err(Failure::usage(format!(
-            "{shown} holds no log (there is no directory {WAL_DIR:?} in it). Give the data directory \
-             of a member; below that of `quorate up` it is slot-N/volume/data."
+            "{shown} has no {WAL_DIR:?} directory. Specify a member's data directory. For \
+             `quorate up`, that is slot-N/volume/data."
         )));
     }
     let report = quorate_node::inspect(dir)
-        .map_err(|error| Failure::refused(format!("{shown} cannot be read: {error}.")))?;
+        .map_err(|error| Failure::refused(format!("cannot read {shown}: {error}.")))?;
     let printer = Printer::new(common, Format::Table);
     match printer.format() {
         Format::Json => {
-            let document = serde_json::to_value(&report)
-                .map_err(|error| Failure::refused(format!("the report has no JSON: {error}")))?;
+            let document = serde_json::to_value(&report).map_err(|error| {
+                Failure::refused(format!("cannot encode the report as JSON: {error}"))
+            })?;
             printer.json(&document)?;
         }
         Format::Table | Format::Simple => printer.raw(report.to_string().as_bytes())?,
@@ -92,7 +93,7 @@ pub fn wal(args: &WalArgs, common: &Common) -> Result<(), Failure> {
     match report.refused {
         None => Ok(()),
         Some(why) => Err(Failure::DataDirectory(format!(
-            "a member would not start: {why}"
+            "a member cannot start from this directory: {why}"
         ))),
     }
 }

@@ -1,4 +1,4 @@
-//! `--user`: logging in, and the token that then goes with every call.
+//! Authenticates the user in `--user`, and attaches the token to every request.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -16,7 +16,7 @@ pub type Channel = InterceptedService<transport::Channel, Token>;
 
 #[derive(Args, Clone, Debug)]
 pub struct LoginArgs {
-    /// Log in as this user; the password may also be in QUORATE_PASSWORD.
+    /// The user to authenticate as. The password can also be set in QUORATE_PASSWORD.
     #[arg(
         long = "user",
         global = true,
@@ -48,12 +48,20 @@ pub struct Login {
 impl Login {
     pub fn new(args: &LoginArgs) -> Result<Self, Failure> {
         let request = args.login.as_deref().map(|user| {
-            let given = user.split_once(':').map(|(name, password)| (name, password.to_owned()));
+            let given = user
+                .split_once(':')
+                .map(|(name, password)| (name, password.to_owned()));
             let given = given.or_else(|| Some((user, std::env::var("QUORATE_PASSWORD").ok()?)));
             let (name, password) = given.ok_or_else(|| {
-                Failure::usage(format!("user {user} has no password. Set QUORATE_PASSWORD, or write --user NAME:PASSWORD."))
+                Failure::usage(format!(
+                    "no password was given for user {user}. Set QUORATE_PASSWORD, or use --user \
+                     NAME:PASSWORD."
+                ))
             })?;
-            Ok(AuthenticateRequest { name: name.to_owned(), password })
+            Ok(AuthenticateRequest {
+                name: name.to_owned(),
+                password,
+            })
         });
         Ok(Self {
             request: request.transpose()?,

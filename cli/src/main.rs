@@ -1,8 +1,33 @@
-//! The binary `quorate`: reads the command line, runs one verb, maps its end to an exit code.
+//! The `quorate` binary: the command-line client, the server and the operator in one executable.
 //!
-//! Called as `etcd` (a link or copy of that name) it is `quorate node`, and as `kubectl-quorate` a
-//! plugin of kubectl. The client verbs know only the wire; what runs a member, a manifest or a log
-//! is dispatched from here and from `launch`.
+//! The name that the binary is started under selects its mode. As `etcd`, it is `quorate node` and
+//! can replace an etcd binary. As `kubectl-quorate`, it is a kubectl plugin.
+//!
+//! A client command passes through these modules:
+//!
+//! ```text
+//! argv -> args -> contexts -> commands::* -> client -> cluster (gRPC)
+//!                                 |
+//!                                 +-> output    results, on standard output
+//!                                 +-> progress  progress bars, on standard error
+//!                                 +-> failure   an error message and an exit code
+//! ```
+//!
+//! `args` parses the command line, and `contexts` fills in the saved connection settings. Each
+//! module in `commands` declares its options and runs its command on a single-threaded runtime.
+//! Client commands use only the gRPC API, so those that need no Quorate extension also work against
+//! etcd. `launch` starts a member.
+//!
+//! Four rules apply to every command:
+//!
+//! - A write is sent at most once. If no response arrives, the command exits with code 3 instead of
+//!   retrying, because a retry could apply the write twice. Reads are retried on any endpoint.
+//! - A bulk change compares before it writes. `changes` makes each write conditional on the
+//!   revision that was read, so a concurrent change is not overwritten.
+//! - Output to a pipe or a file is an interface for scripts, and its layout is stable. Colors,
+//!   progress bars, hints and tables that fit the window appear only on a terminal.
+//! - Keys, values and server messages are untrusted. `text` escapes their control characters before
+//!   they reach a terminal.
 
 mod args;
 mod changes;
@@ -13,6 +38,7 @@ mod contexts;
 mod difference;
 mod directory;
 mod endpoints;
+mod etcdctl;
 mod failure;
 mod input;
 mod kubectl;
@@ -22,7 +48,9 @@ mod options;
 mod output;
 mod password;
 mod past;
+mod progress;
 mod security;
+mod table;
 mod text;
 mod txn_script;
 mod words;
@@ -33,7 +61,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::args::{Cli, Command};
+use crate::args::{Cli, Command, EndpointCommand};
 use crate::commands::{
     auth, bench, blame, compact, completion, context, del, diff, edit, endpoint_health, export,
     get, history, import, lease, list, lock, maintenance, member, migrate, move_leader, operator,
@@ -98,7 +126,7 @@ fn run(argv: &[OsString]) -> (String, Result<ExitCode, Failure>) {
             launch::node(launch::CalledAs::QuorateNode, &argv[2..]),
         );
     }
-    let matches = Cli::command().try_get_matches_from(argv);
+    let matches = args::tree().try_get_matches_from(argv);
     match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
         Ok((Cli { command, common }, matches)) => {
             let verb = format!("quorate {}", matches.subcommand_name().unwrap_or_default());
@@ -145,9 +173,15 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
         Command::Member(args) => block_on(member::run(args, &common)),
         Command::MoveLeader(args) => block_on(move_leader::run(&args, &common)),
         Command::FeatureLevel(args) => block_on(commands::feature_level::run(&args, &common)),
-        Command::Status(args) => block_on(status::run(&args, &common)),
-        Command::EndpointHealth(args) => block_on(endpoint_health::run(&args, &common)),
-        Command::Hashkv(args) => block_on(maintenance::hashkv(&args, &common)),
+        Command::Status(args) | Command::Endpoint(EndpointCommand::Status(args)) => {
+            block_on(status::run(&args, &common))
+        }
+        Command::EndpointHealth(args) | Command::Endpoint(EndpointCommand::Health(args)) => {
+            block_on(endpoint_health::run(&args, &common))
+        }
+        Command::Hashkv(args) | Command::Endpoint(EndpointCommand::Hashkv(args)) => {
+            block_on(maintenance::hashkv(&args, &common))
+        }
         Command::Alarm(args) => block_on(maintenance::alarm(&args, &common)),
         Command::Defrag(args) => block_on(maintenance::defrag(&args, &common)),
         Command::Snapshot(args) => block_on(snapshot::run(args, &common)),
@@ -169,6 +203,6 @@ fn block_on<T>(verb: impl Future<Output = Result<T, Failure>>) -> Result<T, Fail
         .enable_all()
         .build();
     runtime
-        .map_err(|error| Failure::refused(format!("the runtime cannot start: {error}")))?
+        .map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))?
         .block_on(verb)
 }

@@ -14,9 +14,9 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Options shared by all verbs that talk to a cluster or print a result.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of every verb")]
+#[command(next_help_heading = "Global options")]
 pub struct Common {
-    /// Members to talk to, as host:port or https://host:port, separated by commas.
+    /// Comma-separated endpoints, as host:port or https://host:port.
     #[arg(
         long,
         global = true,
@@ -27,7 +27,7 @@ pub struct Common {
         value_parser = Endpoints::parse
     )]
     pub endpoints: Endpoints,
-    /// The cluster to talk to, by a name of `quorate context`.
+    /// The context to use. See `quorate context --help`.
     #[arg(
         long,
         global = true,
@@ -36,7 +36,7 @@ pub struct Common {
         hide_env_values = true
     )]
     pub context: Option<String>,
-    /// How to print the result; each command has a fitting default.
+    /// The output format. The default depends on the command.
     #[arg(
         long,
         short = 'o',
@@ -47,8 +47,14 @@ pub struct Common {
         value_name = "FORMAT"
     )]
     pub output: Option<Format>,
-    /// Longest time the whole command may take, such as 500ms or 1m30s; a bare number is seconds.
-    #[arg(long, global = true, value_name = "TIME", value_parser = parse_duration)]
+    /// The timeout, including retries, such as 500ms or 1m30s. The default unit is seconds.
+    #[arg(
+        long,
+        alias = "command-timeout",
+        global = true,
+        value_name = "TIME",
+        value_parser = parse_duration
+    )]
     pub timeout: Option<Duration>,
     /// Who asks.
     #[command(flatten)]
@@ -69,21 +75,21 @@ impl Common {
 pub enum Format {
     /// Aligned columns with a heading.
     Table,
-    /// One JSON document; bytes that are not UTF-8 stand as base64 in a field of their own.
+    /// JSON. Keys and values that are not UTF-8 are in key_base64 and value_base64.
     Json,
-    /// Bare lines for scripts.
+    /// Plain lines for scripts.
     Simple,
 }
 
 /// Reads a time limit. A number without a unit counts seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let ms = units::duration_or_seconds_ms(text)
-        .ok_or_else(|| format!("write a duration such as {DURATION_EXAMPLES}"))?;
+        .ok_or_else(|| format!("use a duration such as {DURATION_EXAMPLES}"))?;
     if ms == 0 {
-        return Err("the time limit must be longer than zero".to_owned());
+        return Err("the duration must be greater than zero".to_owned());
     }
     if ms > 24 * 3_600_000 {
-        return Err("the time limit must not be longer than 24h".to_owned());
+        return Err("the duration must be at most 24h".to_owned());
     }
     Ok(Duration::from_millis(ms))
 }

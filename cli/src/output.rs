@@ -1,6 +1,7 @@
-//! How results look: aligned tables, JSON, bare lines, and bytes that may not be text.
+//! Prints results as tables, JSON or plain lines.
 //!
-//! Must not know: where the values come from.
+//! On a terminal, binary data is escaped and tables fit the window. In a pipe or a file, the layout
+//! does not depend on the environment.
 
 use std::io::{IsTerminal, Write};
 
@@ -11,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
 use crate::options::{Common, Format};
+pub use crate::table::Table;
 pub use crate::text::{escaped, shown};
 use crate::text::{is_hidden, printable};
 
@@ -46,7 +48,7 @@ impl Printer {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
             Err(error) => Err(Failure::refused(format!(
-                "standard output cannot be written: {error}. The command itself was carried out."
+                "cannot write to standard output: {error}. The request itself succeeded."
             ))),
         }
     }
@@ -116,54 +118,38 @@ impl Printer {
     pub fn endless(common: &Common) -> Result<Printer, Failure> {
         if common.output == Some(Format::Table) {
             return Err(Failure::usage(
-                "this output has no end, and so no table. Use -o simple or -o json.",
+                "this command streams its output and cannot print a table. Use -o simple or -o \
+                 json.",
             ));
         }
         Ok(Printer::new(common, Format::Simple))
     }
 
     pub fn table(&self, table: &Table) -> Result<(), Failure> {
-        self.raw(table.to_string().as_bytes())
-    }
-}
-
-/// Rows under a heading, aligned by the widest cell.
-#[derive(Clone, Debug)]
-pub struct Table {
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    pub fn new(heading: &[&str]) -> Table {
-        Table {
-            rows: vec![heading.iter().map(|cell| (*cell).to_owned()).collect()],
+        match self.terminal {
+            true => self.raw(table.fitted(terminal_columns()).as_bytes()),
+            false => self.raw(table.to_string().as_bytes()),
         }
     }
+}
 
-    /// Adds a row. What a cell says may come from anybody, and stays within its cell.
-    pub fn row(&mut self, cells: Vec<String>) {
-        let within = |cell: &String| printable(cell).replace('\n', "\\n");
-        self.rows.push(cells.iter().map(within).collect());
+/// Returns the width of the terminal on standard output.
+pub fn terminal_columns() -> usize {
+    match rustix::termios::tcgetwinsize(std::io::stdout()) {
+        Ok(size) if size.ws_col > 0 => size.ws_col.into(),
+        _ => COLUMNS,
     }
 }
 
-impl std::fmt::Display for Table {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
-        for row in &self.rows {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(cell);
-                line.extend(std::iter::repeat_n(' ', width - cell.chars().count() + 3));
-            }
-            writeln!(f, "{}", line.trim_end())?;
-        }
-        Ok(())
+/// Returns whether hints are printed. Scripts get none, even if they inherit a terminal for errors.
+pub fn shows_hints() -> bool {
+    std::io::stdout().is_terminal() && std::io::stderr().is_terminal()
+}
+
+/// Prints advice for an interactive user to standard error.
+pub fn hint(text: &str) {
+    if shows_hints() {
+        eprintln!("{}", printable(text));
     }
 }
 

@@ -14,13 +14,13 @@ const BYTES_MAX: usize = 72;
 pub fn read() -> Result<String, Failure> {
     let rejected = |why: &str| Failure::usage(format!("{why}. Nothing was changed."));
     let input = if std::io::stdin().is_terminal() {
-        let unread = |why| rejected(&format!("the password cannot be read: {why}"));
+        let unread = |why| rejected(&format!("cannot read the password: {why}"));
         let typed = ask_unseen("Password: ").map_err(unread)?;
         if typed.trim_end_matches('\n').is_empty() {
             return Err(rejected("no password was typed"));
         }
-        if typed != ask_unseen("Again: ").map_err(unread)? {
-            return Err(rejected("the passwords differ"));
+        if typed != ask_unseen("Confirm password: ").map_err(unread)? {
+            return Err(rejected("the passwords do not match"));
         }
         typed.into_bytes()
     } else {

@@ -1,4 +1,4 @@
-//! Naming a state of the past: by its revision, or by a moment.
+//! Parses a point in the history (a revision, an age or a time), and resolves it to a revision.
 
 use std::str::FromStr;
 
@@ -41,13 +41,16 @@ impl When {
         };
         let request = RevisionAtRequest { unix_ms, ago_ms };
         let call = async |channel| api::history(channel).revision_at(request).await;
-        Ok(client.read("--at", call).await?.revision)
+        Ok(client
+            .read("finding the revision for that time", call)
+            .await?
+            .revision)
     }
 }
 
 #[derive(Args, Debug)]
 pub struct At {
-    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
+    /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
     #[arg(long, alias = "rev", value_name = "WHEN")]
     at: Option<When>,
 }

@@ -1,6 +1,4 @@
-//! TLS of the client verbs: the options, named as etcdctl names them, and the files they name.
-//!
-//! Must not know: any particular verb, endpoints.
+//! The TLS options of client commands, which have the same names as in etcdctl.
 
 use crate::failure::Failure;
 use clap::Args;
@@ -24,7 +22,7 @@ pub const TLS_OPTIONS: [&str; 5] = [
 #[serde(default, deny_unknown_fields, expecting = "an object with TLS options")]
 #[command(next_help_heading = "TLS")]
 pub struct TlsArgs {
-    /// Trust the members' certificates that this CA has signed (PEM); implies https.
+    /// The CA bundle (PEM) that verifies the members' certificates. Enables TLS.
     #[arg(
         id = "tls_cacert",
         long = "cacert",
@@ -34,7 +32,7 @@ pub struct TlsArgs {
         hide_env_values = true
     )]
     cacert: Option<PathBuf>,
-    /// Show this certificate to the members (PEM); goes with --key.
+    /// The client certificate (PEM). Requires --key.
     #[arg(
         id = "tls_cert",
         long = "cert",
@@ -44,7 +42,7 @@ pub struct TlsArgs {
         hide_env_values = true
     )]
     cert: Option<PathBuf>,
-    /// The private key of --cert (PEM).
+    /// The private key (PEM) for --cert.
     #[arg(
         id = "tls_key",
         long = "key",
@@ -54,7 +52,7 @@ pub struct TlsArgs {
         hide_env_values = true
     )]
     key: Option<PathBuf>,
-    /// Expect this name in the members' certificates instead of the host dialled.
+    /// The server name to verify in the members' certificates, instead of the endpoint's host.
     #[arg(
         id = "tls_server_name",
         long = "tls-server-name",
@@ -62,7 +60,7 @@ pub struct TlsArgs {
         value_name = "NAME"
     )]
     pub server_name: Option<String>,
-    /// Take any certificate: encrypted, but nobody knows with whom. For trying things out.
+    /// Do not verify the members' certificates. This is insecure, so use it only for testing.
     #[arg(
         id = "tls_skip_verify",
         long = "insecure-skip-tls-verify",
@@ -122,12 +120,12 @@ impl TlsArgs {
             (Some(cert), Some(key)) => Some((read(cert)?, read(key)?)),
             (Some(_), None) => {
                 return Err(Failure::usage(
-                    "--cert without --key: give the certificate and its private key",
+                    "--cert requires --key. Specify both the certificate and its private key.",
                 ));
             }
             (None, Some(_)) => {
                 return Err(Failure::usage(
-                    "--key without --cert: give the certificate and its private key",
+                    "--key requires --cert. Specify both the certificate and its private key.",
                 ));
             }
         };
@@ -156,7 +154,7 @@ mod tests {
         };
         let failure = half.client().unwrap_err();
         assert!(
-            failure.to_string().contains("--cert without --key"),
+            failure.to_string().contains("--cert requires --key"),
             "{failure}"
         );
         let missing = TlsArgs {

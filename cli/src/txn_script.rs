@@ -1,8 +1,8 @@
-//! The small language in which `quorate txn` reads a transaction.
+//! Parses the input of `quorate txn` into a request. This module does no I/O.
 //!
-//! One statement a line; `if` begins the conditions (`and` adds one), `then` and `else` begin the
-//! two branches, and each may carry its first statement on the same line.
-//! Text in, request out: must not know files, terminals, connections.
+//! Each line holds one statement. `if` starts the conditions, and `and` adds another. `then` and
+//! `else` start the two branches. A keyword can share its line with the first statement. Input in
+//! etcdctl's syntax is detected and parsed by the `etcdctl` module.
 
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
@@ -14,23 +14,43 @@ use crate::input::{Interval, parse_count, parse_lease};
 use crate::words::{self, Word};
 
 /// The language in a few lines, for `--help` and for error messages.
-pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND   TARGET: value version create mod lease; OP: = != < >
-  and   ...                                another condition; all must hold
+pub const SUMMARY: &str = "  if    TARGET KEY [--prefix] OP OPERAND
+        TARGET is value, version, create, mod or lease. OP is =, !=, < or >.
+  and   another condition; all conditions must be true
   then  put KEY VALUE [--lease ID] [--prev-kv]
-        get KEY [END] [--prefix] [--from-key] [--limit N] [--rev N] [--keys-only] [--count-only]
+        get KEY [END] [--prefix] [--from-key] [--limit N] [--rev N]
+            [--keys-only] [--count-only]
         del KEY [END] [--prefix] [--from-key] [--prev-kv]
-  else  ...                                the operations when a condition does not hold";
+  else  the operations to run if a condition is false";
 
 /// No member accepts a larger transaction.
 const STATEMENTS_MAX: usize = 1 << 16;
 
+/// The syntax that a transaction was written in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Syntax {
+    Quorate,
+    Etcdctl,
+}
+
+pub fn syntax(script: &[u8]) -> Syntax {
+    match quorate_api::text::decode(script) {
+        Ok(text) if etcdctl::is_used_by(&text) => Syntax::Etcdctl,
+        _ => Syntax::Quorate,
+    }
+}
+
 pub fn parse(script: &[u8]) -> Result<TxnRequest, String> {
     let text = quorate_api::text::decode(script).map_err(|why| format!("it {why}"))?;
+    let syntax = syntax(script);
     let mut txn = TxnRequest::default();
-    let mut section = None;
+    let (mut section, mut blank_lines) = (None, 0);
     for (number, line) in text.lines().enumerate() {
-        statement(line, &mut section, &mut txn)
-            .map_err(|why| format!("line {}: {why}", number + 1))?;
+        match syntax {
+            Syntax::Quorate => statement(line, &mut section, &mut txn),
+            Syntax::Etcdctl => etcdctl::statement(line, &mut blank_lines, &mut txn),
+        }
+        .map_err(|why| format!("line {}: {why}", number + 1))?;
         if txn.compare.len() + txn.success.len() + txn.failure.len() > STATEMENTS_MAX {
             return Err(format!(
                 "it has more than {STATEMENTS_MAX} statements; split it"
@@ -65,13 +85,13 @@ fn statement(
         Some(b"then") => Some(Section::Then),
         Some(b"else") => Some(Section::Else),
         Some(b"and") if *section == Some(Section::If) => Some(Section::If),
-        Some(b"and") => return Err("`and` follows a condition, after `if`".to_owned()),
+        Some(b"and") => return Err("`and` must follow a condition in the `if` section".to_owned()),
         _ => None,
     };
     if let Some(next) = begins {
         let repeated = *section == Some(next) && keyword.as_deref() != Some(b"and");
         if repeated || section.is_some_and(|now| now > next) {
-            return Err("`if`, `then` and `else` come once each, in this order".to_owned());
+            return Err("`if`, `then` and `else` can each appear once, in that order".to_owned());
         }
         *section = Some(next);
         words.remove(0);
@@ -80,7 +100,7 @@ fn statement(
         return Ok(());
     }
     match section {
-        None => Err("begin with `if` and a condition, or with `then` and an operation".to_owned()),
+        None => Err("start with `if` and a condition, or with `then` and an operation".to_owned()),
         Some(Section::If) => condition(words).map(|compare| txn.compare.push(compare)),
         Some(Section::Then) => operation(words).map(|op| txn.success.push(op)),
         Some(Section::Else) => operation(words).map(|op| txn.failure.push(op)),
@@ -89,7 +109,7 @@ fn statement(
 
 fn condition(words: Vec<Word>) -> Result<Compare, String> {
     const FORM: &str =
-        "a condition is TARGET KEY OP OPERAND, such as `version app/lock = 0` (quote odd keys)";
+        "a condition has the form TARGET KEY OP OPERAND, such as `version app/lock = 0`";
     let prefix = words.iter().any(|word| is_flag(word, b"--prefix"));
     let words: Vec<Word> = words
         .into_iter()
@@ -103,10 +123,15 @@ fn condition(words: Vec<Word>) -> Result<Compare, String> {
         b"!=" => CompareResult::NotEqual,
         b"<" => CompareResult::Less,
         b">" => CompareResult::Greater,
-        _ => return Err(format!("{:?} is no comparison; use = != < or >", op.text())),
+        _ => {
+            return Err(format!(
+                "{:?} is not a comparison operator; use =, !=, < or >",
+                op.text()
+            ));
+        }
     };
     let number = || {
-        let why = |_| format!("{:?} is no number; {FORM}", operand.text());
+        let why = |_| format!("{:?} is not a number; {FORM}", operand.text());
         operand.text().parse::<i64>().map_err(why)
     };
     let (target, operand) = match target.bytes.as_slice() {
@@ -132,7 +157,7 @@ fn condition(words: Vec<Word>) -> Result<Compare, String> {
         _ => {
             let name = target.text();
             return Err(format!(
-                "{name:?} is no target; use value, version, create, mod or lease"
+                "{name:?} is not a target; use value, version, create, mod or lease"
             ));
         }
     };
@@ -165,8 +190,8 @@ impl Flags {
         match self.seen.iter().find(|flag| !allowed.contains(flag)) {
             None => Ok(()),
             Some(flag) => Err(format!(
-                "`{operation}` has no {flag}; use {}",
-                allowed.join(" ")
+                "`{operation}` does not accept {flag}; use {}",
+                allowed.join(", ")
             )),
         }
     }
@@ -193,14 +218,17 @@ fn split_flags(words: Vec<Word>) -> Result<(Vec<Word>, Flags), String> {
             plain.push(word);
             continue;
         }
-        let name = word.text();
+        let text = word.text();
+        let (name, inline) = text
+            .split_once('=')
+            .map_or((&*text, None), |(name, value)| (name, Some(value)));
         let mut argument = |what: &str| {
-            words
-                .next()
-                .map(|word| word.text())
-                .ok_or_else(|| format!("{name} needs {what}"))
+            let value = inline
+                .map(str::to_owned)
+                .or_else(|| words.next().map(|word| word.text()));
+            value.ok_or_else(|| format!("{name} needs {what}"))
         };
-        if let Some(bare) = BARE.iter().find(|bare| **bare == name) {
+        if let Some(bare) = BARE.iter().find(|bare| **bare == text) {
             flags.seen.push(bare);
         } else if name == "--limit" {
             flags.seen.push("--limit");
@@ -213,7 +241,7 @@ fn split_flags(words: Vec<Word>) -> Result<(Vec<Word>, Flags), String> {
             flags.lease = parse_lease(&argument("a lease ID")?)?;
         } else {
             return Err(format!(
-                "unknown flag {name}; quote a word that begins with --"
+                "unknown flag {text}; quote a key or value that starts with --"
             ));
         }
     }
@@ -224,14 +252,14 @@ fn operation(words: Vec<Word>) -> Result<RequestOp, String> {
     let (words, flags) = split_flags(words)?;
     let (verb, rest) = words
         .split_first()
-        .ok_or("an operation begins with put, get or del")?;
+        .ok_or("an operation must start with put, get or del")?;
     let request = match verb.bytes.as_slice() {
         b"put" => Request::RequestPut(put(rest, &flags)?),
         b"get" => Request::RequestRange(get(rest, &flags)?),
         b"del" => Request::RequestDeleteRange(del(rest, &flags)?),
         _ => {
             return Err(format!(
-                "{:?} is no operation; use put, get or del",
+                "{:?} is not an operation; use put, get or del",
                 verb.text()
             ));
         }
@@ -244,7 +272,7 @@ fn operation(words: Vec<Word>) -> Result<RequestOp, String> {
 fn put(words: &[Word], flags: &Flags) -> Result<PutRequest, String> {
     flags.only("put", &["--lease", "--prev-kv"])?;
     let [key, value] = words else {
-        return Err("`put` takes a key and a value; quote text that contains spaces".to_owned());
+        return Err("`put` needs a key and a value; quote text that contains spaces".to_owned());
     };
     let interval = interval(&key.bytes, None, false, false)?;
     Ok(PutRequest {
@@ -294,7 +322,7 @@ fn key_and_end(verb: &str, words: &[Word], flags: &Flags) -> Result<Interval, St
         [key] => interval(&key.bytes, None, prefix, from_key),
         [key, end] => interval(&key.bytes, Some(&end.bytes), prefix, from_key),
         _ => Err(format!(
-            "`{verb}` takes a key and perhaps a range end; quote text that contains spaces"
+            "`{verb}` needs a key and an optional range end; quote text that contains spaces"
         )),
     }
 }
@@ -308,20 +336,104 @@ fn interval(
     match (end, prefix, from_key) {
         (None, true, false) => Ok(Interval::prefix(key)),
         (None, false, true) => Ok(Interval::from_key(key)),
-        (_, false, false) if key.is_empty() => {
-            Err("the key is empty, and a key has at least one byte".to_owned())
-        }
+        (_, false, false) if key.is_empty() => Err("the key is empty".to_owned()),
         (None, false, false) => Ok(Interval::one(key)),
         (Some(end), false, false) if end > key => Ok(Interval {
             key: key.to_vec(),
             range_end: end.to_vec(),
         }),
         (Some(_), false, false) => {
-            Err("the range holds no key: its end is not after its start".to_owned())
+            Err("the range is empty, because its end is not after its start".to_owned())
         }
         (_, true, _) | (_, _, true) => {
-            Err("choose one: a range end, --prefix, or --from-key".to_owned())
+            Err("use only one of a range end, --prefix and --from-key".to_owned())
         }
+    }
+}
+
+/// Parses the non-interactive syntax of `etcdctl txn`.
+///
+/// The input has three sections that each end with a blank line: comparisons, success requests and
+/// failure requests. A section can be empty.
+///
+/// ```text
+/// mod("lock") = "0"
+///
+/// put lock "worker 7"
+///
+/// get lock
+/// ```
+mod etcdctl {
+    use quorate_api::etcdserverpb::{Compare, TxnRequest};
+
+    use super::{condition, operation};
+    use crate::words::{self, Word};
+
+    const FORM: &str = "an etcdctl comparison has the form mod(\"key\") > \"0\", and a blank line \
+                    must follow the last one";
+
+    /// Returns whether the text starts with a comparison, or with a blank line and then a request.
+    /// Neither is valid in Quorate's own syntax.
+    pub fn is_used_by(text: &str) -> bool {
+        let first = text.split_whitespace().next().unwrap_or_default();
+        let starts_blank = text.lines().next().is_some_and(|it| it.trim().is_empty());
+        let is_comparison = first
+            .split_once('(')
+            .is_some_and(|(name, _)| target(name).is_some());
+        is_comparison || starts_blank && matches!(first, "put" | "get" | "del")
+    }
+
+    /// Adds one line to `txn`. The number of blank lines so far selects the section.
+    pub fn statement(
+        line: &str,
+        blank_lines: &mut usize,
+        txn: &mut TxnRequest,
+    ) -> Result<(), String> {
+        let line = line.trim();
+        match *blank_lines {
+            _ if line.is_empty() => *blank_lines += 1,
+            0 => txn.compare.push(comparison(line)?),
+            1 => txn.success.push(operation(words::split(line)?)?),
+            2 if !txn.compare.is_empty() => txn.failure.push(operation(words::split(line)?)?),
+            _ => {
+                return Err(
+                    "this request would never run, because each blank line ends a section in \
+                        etcdctl's syntax; remove the extra blank lines"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn target(name: &str) -> Option<&'static str> {
+        match name {
+            "c" | "create" => Some("create"),
+            "m" | "mod" => Some("mod"),
+            "val" | "value" => Some("value"),
+            "ver" | "version" => Some("version"),
+            "lease" => Some("lease"),
+            _ => None,
+        }
+    }
+
+    fn comparison(line: &str) -> Result<Compare, String> {
+        let (name, rest) = line.split_once('(').ok_or(FORM)?;
+        let target = target(name).filter(|_| rest.starts_with('"')).ok_or(FORM)?;
+        // The key can contain `")` after a backslash, so skip escaped characters.
+        let mut is_escaped = false;
+        let quote = rest[1..].find(|c| {
+            let closes = c == '"' && !is_escaped;
+            is_escaped = c == '\\' && !is_escaped;
+            closes
+        });
+        let (key, rest) = rest.split_at(quote.ok_or(FORM)? + 2);
+        let rest = rest.strip_prefix(')').ok_or(FORM)?;
+        let words: Vec<Word> = words::split(&format!("{target} {key} {rest}"))?;
+        if words.len() != 4 {
+            return Err(FORM.to_owned());
+        }
+        condition(words)
     }
 }
 
@@ -367,31 +479,31 @@ mod tests {
     fn a_mistake_is_named_with_its_line() {
         let cases = [
             ("", "empty"),
-            ("put a 1", "line 1: begin with"),
-            ("then\nfrob a", "line 2: \"frob\" is no operation"),
-            ("then put a", "line 1: `put` takes a key and a value"),
-            ("then put a b c", "line 1: `put` takes"),
+            ("put a 1", "line 1: start with"),
+            ("then\nfrob a", "line 2: \"frob\" is not an operation"),
+            ("then put a", "line 1: `put` needs a key and a value"),
+            ("then put a b c", "line 1: `put` needs"),
             ("then put a \"b", "line 1: the closing quote"),
             ("then put a \"\\q\"", "line 1: unknown escape"),
             ("then put a \"\\x1\"", "two hexadecimal digits"),
             ("then put \"a\"b c", "space after the closing quote"),
             ("then get a --frob", "unknown flag --frob"),
-            ("then del a --limit 3", "`del` has no --limit"),
+            ("then del a --limit 3", "`del` does not accept --limit"),
             ("then get a --limit", "--limit needs a number"),
             ("then get a --limit x", "whole number"),
-            ("then get b a", "holds no key"),
-            ("then get a b --prefix", "choose one"),
+            ("then get b a", "the range is empty"),
+            ("then get a b --prefix", "only one of"),
             ("then get \"\"", "the key is empty"),
-            ("if version a", "a condition is"),
-            ("if version a ~ 1", "is no comparison"),
-            ("if age a = 1", "is no target"),
-            ("if mod a = x", "is no number"),
+            ("if version a", "a condition has the form"),
+            ("if version a ~ 1", "is not a comparison"),
+            ("if age a = 1", "is not a target"),
+            ("if mod a = x", "is not a number"),
             (
                 "then get a\nif mod a = 1",
-                "line 2: `if`, `then` and `else` come once",
+                "line 2: `if`, `then` and `else` can each appear once",
             ),
             ("then get a\nthen get b", "line 2: `if`"),
-            ("then get a\nand get b", "line 2: `and` follows"),
+            ("then get a\nand get b", "line 2: `and` must follow"),
         ];
         for (script, expected) in cases {
             let why = why_refused(script);
@@ -412,5 +524,44 @@ mod tests {
     fn a_lease_of_zero_means_none() {
         let txn = parse(b"if lease a = 0\nthen get a").unwrap();
         assert_eq!(txn.compare[0].target_union, Some(TargetUnion::Lease(0)));
+    }
+
+    #[test]
+    fn both_syntaxes_give_the_same_request() {
+        for (theirs, ours) in [
+            (
+                "mod(\"a\") > \"0\"\nval(\"b \\\")\") = \"x y\"\n\nput a 1 --lease=ff\n\nget a\n\n",
+                "if mod a > 0\nand value 'b \")' = 'x y'\nthen put a 1 --lease ff\nelse get a",
+            ),
+            ("\nput a 1\ndel b\n\n\n", "then put a 1\ndel b"),
+            (
+                "c(\"a\") = \"0\"\r\n\r\n\r\nget a",
+                "if create a = 0\nelse get a",
+            ),
+        ] {
+            assert_eq!(syntax(ours.as_bytes()), Syntax::Quorate);
+            assert_eq!(syntax(theirs.as_bytes()), Syntax::Etcdctl);
+            assert_eq!(
+                parse(theirs.as_bytes()),
+                Ok(parse(ours.as_bytes()).unwrap())
+            );
+        }
+    }
+
+    #[test]
+    fn a_misplaced_line_is_rejected() {
+        for (script, cause) in [
+            (
+                "mod(\"a\") > \"0\"\nput a 1",
+                "line 2: an etcdctl comparison",
+            ),
+            ("mod(a) > 0", "line 1: an etcdctl comparison"),
+            ("mod(\"a", "line 1: an etcdctl comparison"),
+            ("\n\nput a 1", "line 3: this request would never run"),
+            ("m(\"a\") > \"0\"\n\n\n\nput a 1", "line 5: this request"),
+        ] {
+            let why = parse(script.as_bytes()).unwrap_err();
+            assert!(why.contains(cause), "{script:?}: {why}");
+        }
     }
 }

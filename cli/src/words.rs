@@ -1,15 +1,15 @@
 //! Splits a line of `quorate txn` or `quorate shell` into words.
 //!
-//! Single quotes keep everything between them. Double quotes know the escapes that `quorate`
-//! prints.
-//! A quote that would be kept or dropped unexpectedly is an error.
+//! Single quotes preserve their content exactly. Double quotes support the escapes that `quorate`
+//! prints. A quote that would be kept or dropped unexpectedly is an error.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
 /// The quoting rules, for `--help`.
-pub const SUMMARY: &str = "Single quotes keep text as it is, as in '{\"a\": 1}'. Double quotes also \
-    allow \\n \\t \\r \\\\ \\\" \\xNN \\u{N}. A word that starts with # begins a comment.";
+pub const SUMMARY: &str = "Single quotes preserve text exactly, as in '{\"a\": 1}'. Double quotes \
+    support the escapes \\n \\t \\r \\\\ \\\" \\xNN \\u{N}. A word that starts with # begins a \
+    comment.";
 const WORDS_MAX: usize = 4096;
 const ESCAPES: &str = "use one of \\n \\t \\r \\\\ \\\" \\xNN \\u{N}, or single quotes";
 

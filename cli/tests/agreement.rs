@@ -1,6 +1,5 @@
-//! One store behind three doors: what is written through the command line, plain HTTP or gRPC, on
-//! any member, reads the same through each of them on every member. And what `curl` does wrong is
-//! answered with JSON that says what to do.
+//! A write through the CLI, HTTP or gRPC on any member reads the same through each interface on
+//! every member. An invalid HTTP request gets a JSON error with a remedy.
 
 use std::ffi::{OsStr, OsString};
 use std::io::Write;
@@ -394,8 +393,8 @@ const MISTAKES: &[Mistake] = &[
     ("DELETE", "/key", "", 405, "/key/NAME"),
     ("GET", "/key/missing", "", 404, "PUT"),
     ("GET", "/key/100%", "", 400, "%25"),
-    ("GET", "/key/a?revision=x", "", 400, "whole number"),
-    ("GET", "/key/a?revision=-1", "", 400, "whole number"),
+    ("GET", "/key/a?revision=x", "", 400, "an integer"),
+    ("GET", "/key/a?revision=-1", "", 400, "an integer"),
     ("GET", "/key/a?revision=999999", "", 400, "Correct"),
     ("GET", "/key/a?rev=1", "", 400, "revision"),
     (

@@ -1,4 +1,4 @@
-//! Runs the binary under test, with bounded time and without the surroundings leaking in.
+//! Runs the binary under test, isolated from the caller's environment variables.
 
 use std::io::Write as _;
 use std::path::Path;

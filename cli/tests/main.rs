@@ -1,4 +1,4 @@
-//! The command line as its users meet it: the real binary, its messages and its exit codes.
+//! Integration tests that run the `quorate` binary and check its behavior, messages and exit codes.
 
 mod agreement;
 mod guard;

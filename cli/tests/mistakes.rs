@@ -1,4 +1,4 @@
-//! Golden scripts of mistakes: what was typed, the exit code, and the message.
+//! Golden scripts of usage errors. Each records the command, the exit code and the message.
 
 use std::error::Error;
 use std::path::Path;
@@ -90,4 +90,9 @@ fn help_before_or_after_a_verb_is_the_same() {
 #[test]
 fn a_manifest_whose_settings_members_would_refuse_is_refused() {
     check("manifests.txt");
+}
+
+#[test]
+fn etcdctl_spellings_that_do_not_work_get_a_hint() {
+    check("etcdctl.txt");
 }

@@ -1,5 +1,5 @@
-//! `quorate up` with two of three data directories gone: said, and recovered when the manifest
-//! asks.
+//! `quorate up` after the loss of two of three data directories. It reports the loss of quorum, and
+//! recovers when the manifest requests it.
 
 use std::fs;
 
@@ -46,7 +46,7 @@ fn p39_two_directories_of_three_gone_are_recovered_from_the_third_when_the_manif
         let said = condition(&up, "QuorumHealthy");
         let message = said["message"].as_str().unwrap_or_default();
         said["status"] == "False"
-            && message.contains("-1): it runs and has its data")
+            && message.contains("-1): it is running and has its data")
             && message.ends_with("quorate.dev/recover-quorum: \"from=auto,epoch=1\"")
     });
     assert_eq!(up.status("/epoch"), Some(1.into()));

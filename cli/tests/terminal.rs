@@ -1,7 +1,7 @@
-//! `quorate up` as a person sees it: one table, redrawn in place, in colour, and only in a
-//! terminal.
+//! A test terminal, and tests of the display that `quorate up` redraws in place.
 //!
-//! `script` (util-linux) gives the program a terminal; a small model of one reads what it writes.
+//! `script` from util-linux provides the pseudo-terminal. A small emulator turns the output into
+//! the contents of the screen.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -89,6 +89,8 @@ impl Screen {
                 self.rows[self.row].truncate(self.column);
                 self.rows[self.row + 1..].iter_mut().for_each(Vec::clear);
             }
+            ('A', count) => self.row = self.row.saturating_sub(count.parse().unwrap_or(1)),
+            ('K', "2") => self.rows[self.row].clear(),
             ('K', "" | "0") => self.rows[self.row].truncate(self.column),
             (kind, number) => panic!("unknown control sequence {number}{kind}"),
         }
@@ -96,7 +98,7 @@ impl Screen {
 }
 
 /// A program in a terminal of its own.
-struct Terminal {
+pub struct Terminal {
     script: Child,
     keyboard: ChildStdin,
     written: Arc<Mutex<Vec<u8>>>,
@@ -106,7 +108,7 @@ struct Terminal {
 
 impl Terminal {
     /// Starts `command`, of which program, arguments and removed or set variables are kept.
-    fn start(command: &Command, width: usize, height: usize) -> Terminal {
+    pub fn start(command: &Command, width: usize, height: usize) -> Terminal {
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let quoted = words.map(|word| format!(" '{}'", word.to_string_lossy()));
         let line = quoted.collect::<String>();
@@ -145,7 +147,7 @@ impl Terminal {
         }
     }
 
-    fn written(&self) -> String {
+    pub fn written(&self) -> String {
         let all = self.written.lock().expect("nobody panics with it");
         String::from_utf8_lossy(&all).into_owned()
     }
@@ -155,7 +157,7 @@ impl Terminal {
     }
 
     /// Waits until the screen is as `is` says.
-    fn wait_screen(&self, what: &str, is: impl Fn(&str) -> bool) -> String {
+    pub fn wait_screen(&self, what: &str, is: impl Fn(&str) -> bool) -> String {
         wait_for(what, || is(&self.screen()));
         self.screen()
     }
@@ -201,15 +203,16 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     let screen = terminal.wait_screen("a ready cluster", |screen| {
         screen.contains("ready 1/1") && screen.contains("now: nothing to do")
     });
-    assert_eq!(count(&screen, "SLOT"), 1, "one table:\n{screen}");
+    assert_eq!(count(&screen, "ORDINAL"), 1, "one table:\n{screen}");
     assert_eq!(count(&screen, "cluster demo in"), 1, "{screen}");
-    let drawn = count(&terminal.written(), "SLOT");
+    assert!(screen.contains("\n* leader\n"), "{screen}");
+    let drawn = count(&terminal.written(), "ORDINAL");
     assert!(drawn > 1, "the table was drawn {drawn} times");
 
     // More lines, then fewer: what a longer table left below must be gone.
     up.write_text("kind: KvCluster\nspec: [\n");
     let broken = terminal.wait_screen("the mistake", |screen| screen.contains("problem:"));
-    assert_eq!(count(&broken, "SLOT"), 1, "{broken}");
+    assert_eq!(count(&broken, "ORDINAL"), 1, "{broken}");
     assert!(broken.contains("cluster.yaml:"), "{broken}");
     up.write(1);
     let mended = terminal.wait_screen("no mistake", |screen| !screen.contains("problem:"));
@@ -226,7 +229,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
         screen.contains("run the same command to resume"),
         "{screen}"
     );
-    assert_eq!(count(&screen, "SLOT"), 1, "{screen}");
+    assert_eq!(count(&screen, "ORDINAL"), 1, "{screen}");
     assert_eq!(members_of(&up.data()), Vec::<u32>::new());
 }
 
@@ -238,8 +241,8 @@ fn a_small_terminal_shows_the_beginning_of_the_table_and_no_colour_when_declined
     let mut terminal = Terminal::start(&command, 44, 9);
     assert_eq!(terminal.wait(), Some(0), "{}", terminal.written());
     let (screen, written) = (terminal.screen(), terminal.written());
-    assert!(count(&written, "SLOT") > 1, "{written:?}");
-    assert_eq!(count(&screen, "SLOT"), 1, "{screen}");
+    assert!(count(&written, "ORDINAL") > 1, "{written:?}");
+    assert_eq!(count(&screen, "ORDINAL"), 1, "{screen}");
     assert!(written.contains("ready 1/1"), "{written:?}");
     let is_colour = |sequence: &str| {
         let end = sequence.find(|letter: char| letter.is_ascii_alphabetic());

@@ -1,6 +1,6 @@
-//! A change whose answer is lost: the exit code is 3, it was sent once, and it may have happened.
+//! A write whose response is lost is sent exactly once, and the command exits with code 3.
 //!
-//! Between the command and the member stands a door that lets a request through and no answer back.
+//! A proxy between the command and the member forwards the request and drops the response.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -113,8 +113,8 @@ fn assert_unknown(output: &Output, verb: &str) {
     for part in [
         verb,
         "outcome unknown",
-        "was not repeated",
-        "Read the state back",
+        "was not retried",
+        "Check the current state",
     ] {
         assert!(message.contains(part), "{part:?} is not in: {message}");
     }
@@ -158,7 +158,7 @@ fn a_change_that_nobody_confirms_in_time_ends_with_exit_code_3() {
         .command(&["put", "unsure", "1", "--timeout=1s"])
         .output()
         .expect("the binary starts");
-    assert_unknown(&output, "no answer within 1s");
+    assert_unknown(&output, "no response within 1s");
     assert_eq!(key(cluster.port(0), "/key/unsure").0, 200, "it did happen");
 }
 

@@ -1,6 +1,6 @@
-//! `quorate up` with real members: converge, be killed, resume, refuse.
+//! `quorate up` with real members: convergence, resuming after a kill, and rejected input.
 //!
-//! Every member is found by its data directory and killed when the test ends, however it ends.
+//! When a test exits, its members are found by their data directories and killed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -256,7 +256,7 @@ fn a_member_that_cannot_start_says_why_and_starts_when_it_can() {
     wait_for("the reason to be shown", || {
         let log = up.log();
         log.lines()
-            .any(|line| line.contains("-0 ended with") && line.contains(&why))
+            .any(|line| line.contains("-0 exited with") && line.contains(&why))
     });
     drop(foreign);
     up.wait_voters(1);
@@ -432,8 +432,10 @@ fn users_and_roles_are_what_the_manifest_declares() {
         format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: demo}}\n\
              spec:\n  replicas: 1\n  config: {{bcrypt-cost: '9'}}\n  auth: {auth}\n---\n\
-             apiVersion: v1\nkind: Secret\nmetadata: {{name: root}}\ndata: {{password: cg==}}\n---\n\
-             apiVersion: v1\nkind: Secret\nmetadata: {{name: ada}}\nstringData: {{password: {password}}}\n"
+             apiVersion: v1\nkind: Secret\nmetadata: {{name: root}}\ndata: {{password: \
+             cg==}}\n---\n\
+             apiVersion: v1\nkind: Secret\nmetadata: {{name: ada}}\nstringData: {{password: \
+             {password}}}\n"
         )
     };
     let declared = "{enabled: true, rootSecretName: root, \

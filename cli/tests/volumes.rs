@@ -1,5 +1,5 @@
-//! One volume and two programs: the operator says how much history a member may have on it, and the
-//! member how much it needs beside that.
+//! The operator sets a member's quota from the volume size, and the member needs free space in
+//! addition to the quota. These two calculations must agree.
 
 use quorate_operator::history_bytes;
 use quorate_storage::revision_log::Options;

@@ -1,4 +1,4 @@
-//! `quorate user`, `quorate role` and `quorate auth`.
+//! `quorate user`, `quorate role` and `quorate auth`: manage authentication and permissions.
 
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_api::client as api;
@@ -26,7 +26,7 @@ macro_rules! call {
 #[command(after_help = "\
 Examples:
   quorate user add ada < password.txt
-  quorate user add app --no-password       for a certificate with this common name
+  quorate user add app --no-password    for a client certificate with CN=app
   quorate user grant-role ada reader")]
 pub struct UserArgs {
     #[command(subcommand)]
@@ -35,25 +35,45 @@ pub struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 enum UserVerb {
-    /// Add a user, with the password from standard input.
+    /// Add a user. The password is read from standard input.
     Add {
+        /// The user name.
         name: String,
-        /// It shows a certificate instead.
+        /// Create a user without a password, who authenticates with a client certificate.
         #[arg(long)]
         no_password: bool,
     },
-    /// Set a password, from standard input. The user's tokens become void.
-    Passwd { name: String },
-    /// Show the roles of a user.
-    Get { name: String },
+    /// Change a user's password, and invalidate the user's tokens.
+    Passwd {
+        /// The user name. The new password is read from standard input.
+        name: String,
+    },
+    /// List a user's roles.
+    Get {
+        /// The user name.
+        name: String,
+    },
     /// List all users.
     List,
     /// Delete a user.
-    Delete { name: String },
-    /// Give a user a role.
-    GrantRole { name: String, role: String },
-    /// Take a role from a user.
-    RevokeRole { name: String, role: String },
+    Delete {
+        /// The user name.
+        name: String,
+    },
+    /// Grant a role to a user.
+    GrantRole {
+        /// The user name.
+        name: String,
+        /// The role name.
+        role: String,
+    },
+    /// Revoke a role from a user.
+    RevokeRole {
+        /// The user name.
+        name: String,
+        /// The role name.
+        role: String,
+    },
 }
 
 /// Options of `role`.
@@ -70,23 +90,35 @@ pub struct RoleArgs {
 
 #[derive(Debug, Subcommand)]
 enum RoleVerb {
-    /// Add a role without permissions.
-    Add { name: String },
-    /// Show the permissions of a role.
-    Get { role: String },
+    /// Add a role that has no permissions.
+    Add {
+        /// The role name.
+        name: String,
+    },
+    /// List a role's permissions.
+    Get {
+        /// The role name.
+        role: String,
+    },
     /// List all roles.
     List,
-    /// Delete a role, and take it from all users.
-    Delete { role: String },
-    /// Let a role read or write keys.
+    /// Delete a role, and revoke it from all users.
+    Delete {
+        /// The role name.
+        role: String,
+    },
+    /// Grant a role access to a key or a range of keys.
     GrantPermission {
+        /// The role name.
         name: String,
+        /// The type of access.
         access: Access,
         #[command(flatten)]
         range: KeyRange,
     },
-    /// Take back the permission for exactly these keys.
+    /// Revoke a permission. The key range must match the granted range exactly.
     RevokePermission {
+        /// The role name.
         role: String,
         #[command(flatten)]
         range: KeyRange,
@@ -115,11 +147,11 @@ pub struct AuthArgs {
 
 #[derive(Debug, Subcommand)]
 enum AuthVerb {
-    /// From now on every call needs a user.
+    /// Enable authentication. Every request must then come from a user.
     Enable,
-    /// From now on everybody may do everything.
+    /// Disable authentication. Every client then has full access.
     Disable,
-    /// Say which it is.
+    /// Show whether authentication is enabled.
     Status,
 }
 
@@ -227,7 +259,7 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
         }
         RoleVerb::Get { role } => {
             let role = call!(client.read(role), role_get, pb::AuthRoleGetRequest { role });
-            let (rows, all): (_, Vec<_>) = role.perm.iter().map(show).unzip();
+            let (rows, all): (_, Vec<_>) = role.perm.iter().map(|it| show(it, &printer)).unzip();
             let json = json!({"permissions": all});
             return Printer::new(common, Format::Table).records(&["ACCESS", "KEYS"], rows, &json);
         }
@@ -276,9 +308,15 @@ pub async fn role(args: RoleArgs, common: &Common) -> Result<(), Failure> {
     printer.done()
 }
 
-fn show(permission: &authpb::Permission) -> (Vec<String>, Value) {
+fn show(permission: &authpb::Permission, printer: &Printer) -> (Vec<String>, Value) {
     let access = permission.perm_type().as_str_name().to_lowercase();
     let (key, range_end) = (permission.key.to_vec(), permission.range_end.to_vec());
     let json = json!({"access": access, "key": escaped(&key), "range_end": escaped(&range_end)});
-    (vec![access, Interval { key, range_end }.shown()], json)
+    let interval = Interval { key, range_end };
+    // Scripts read the bounds of the range.
+    let keys = match printer.terminal() {
+        true => interval.shown(),
+        false => interval.bounds(),
+    };
+    (vec![access, keys], json)
 }

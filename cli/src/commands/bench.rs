@@ -1,6 +1,6 @@
-//! `quorate bench`: is this disk, this network, this cluster good enough?
+//! `quorate bench`: measures whether a disk, a network or a cluster is fast enough for production.
 //!
-//! The bounds are what the default timeouts of Raft and the clients of a Kubernetes need.
+//! The thresholds are based on the default Raft timeouts and on the needs of Kubernetes clients.
 
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -36,38 +36,44 @@ const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
     arg_required_else_help = true,
     after_help = "\
 Examples:
-  quorate bench disk /var/lib/quorate            before there is a cluster
-  quorate bench network --listen 0.0.0.0:2380    on one machine,
-  quorate bench network 10.0.0.1:2380            and this on another
-  quorate bench cluster                          once it runs
+  quorate bench disk /var/lib/quorate            before you create a cluster
+  quorate bench network --listen 0.0.0.0:2380    on the first machine
+  quorate bench network 10.0.0.1:2380            on the second machine
+  quorate bench cluster                          against a running cluster
 
-Each figure stands beside what is needed. The exit code is 1 when one falls short."
+Each result is shown next to its threshold. The exit code is 1 if a result misses its threshold."
 )]
 pub struct BenchArgs {
     #[command(subcommand)]
     subject: Subject,
-    /// How long each measurement may take.
-    #[arg(long, global = true, value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
+    /// Maximum duration of each measurement.
+    #[arg(
+        long,
+        global = true,
+        value_name = "TIME",
+        default_value = "3s",
+        value_parser = parse_duration
+    )]
     duration: Duration,
 }
 
 #[derive(Debug, Subcommand)]
 enum Subject {
-    /// Write and sync as the log does, in a file of 64 MiB that has no name.
+    /// Measure sync latency and write throughput, using a temporary file of 64 MiB.
     Disk {
-        /// A directory on the disk.
+        /// A directory on the disk to measure.
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Measure round trips and throughput between two machines.
+    /// Measure round-trip time and throughput between two machines.
     Network {
-        /// Where the other machine listens, as host:port.
+        /// The address to connect to or to listen on, as host:port.
         address: String,
-        /// Be the other machine, until Ctrl-C.
+        /// Listen for the other machine until you press Ctrl-C.
         #[arg(long)]
         listen: bool,
     },
-    /// Write and read keys under quorate-bench/, which go with their lease.
+    /// Measure put and get latency, using temporary keys under quorate-bench/.
     Cluster,
 }
 
@@ -137,7 +143,7 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
                 network(address, args.duration),
             )
             .await;
-            let remedy = "Run `quorate bench network --listen` there first";
+            let remedy = "Run `quorate bench network --listen HOST:PORT` on that machine first";
             let measured = measured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             measured.map_err(|why| failed(address, why).and(remedy))?
         }
@@ -160,7 +166,12 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
             verdict.to_owned(),
         ]
     };
-    let object = |it: &Figure| json!({"what": it.what, "value": it.value, "unit": it.unit, "bound": it.bound, "ok": it.is_good()});
+    let object = |it: &Figure| {
+        json!({
+            "what": it.what, "value": it.value, "unit": it.unit, "bound": it.bound,
+            "ok": it.is_good(),
+        })
+    };
     let document = json!({"figures": Vec::from_iter(figures.iter().map(object))});
     let heading = ["WHAT", "MEASURED", "NEEDED", "VERDICT"];
     Printer::new(common, Format::Table).records(
@@ -170,7 +181,7 @@ pub async fn run(args: BenchArgs, common: &Common) -> Result<(), Failure> {
     )?;
     match figures.iter().find(|figure| !figure.is_good()) {
         Some(figure) => Err(Failure::refused(format!(
-            "not fit for production. {}",
+            "too slow for production. {}",
             figure.remedy
         ))),
         None => Ok(()),
@@ -196,12 +207,13 @@ async fn disk(directory: &Path, duration: Duration) -> io::Result<Vec<Figure>> {
     let file = tempfile::tempfile_in(directory)?;
     if IN_MEMORY.contains(&(rustix::fs::fstatfs(&file)?.f_type as u64)) {
         return Err(io::Error::other(
-            "it lies in memory, and keeps nothing when the power fails",
+            "the file system is in memory and loses its data on power failure. Use a directory on \
+             a disk",
         ));
     }
     // Not zeros, which some disks only count.
     let block = Vec::from_iter((0..MIB / 16).flat_map(|_| uuid::Uuid::new_v4().into_bytes()));
-    let remedy = "Every write waits for this disk. Use an SSD that no other busy program shares.";
+    let remedy = "Every write waits for this disk. Use a dedicated SSD.";
     let began = Instant::now();
     for at in (0..FILE_BYTES).step_by(MIB) {
         file.write_all_at(&block, at as u64)?;
@@ -223,7 +235,10 @@ const SINK: u8 = b's';
 
 async fn listen(address: &str) -> io::Result<()> {
     let listener = TcpListener::bind(address).await?;
-    eprintln!("Listening at {} until Ctrl-C.", listener.local_addr()?);
+    eprintln!(
+        "Listening on {} (press Ctrl-C to stop).",
+        listener.local_addr()?
+    );
     loop {
         let (mut stream, _) = listener.accept().await?;
         tokio::spawn(async move {
@@ -251,12 +266,14 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
         stream.write_u64(at as u64).await?;
         match stream.read_u64().await? == at as u64 {
             true => Ok(()),
-            false => Err(io::Error::other("something else listens there")),
+            false => Err(io::Error::other(
+                "a different service is listening on that address",
+            )),
         }
     };
     let times = timed(duration, 100_000, round_trip).await?;
-    let remedy = "Every write waits for a round trip. Place the members closer, or set \
-                  --heartbeat-interval to the p99 and --election-timeout to ten times that.";
+    let remedy = "Every write waits for a round trip. Place the members closer together, or set \
+        --heartbeat-interval to the p99 and --election-timeout to ten times that.";
     let trips = Figure::times(
         ["round trip, median", "round trip, p99"],
         times,
@@ -267,13 +284,13 @@ async fn network(address: &str, duration: Duration) -> io::Result<Vec<Figure>> {
     let blocks = timed(duration, 1 << 14, async |_| stream.write_all(&block).await).await?;
     stream.shutdown().await?;
     stream.read_u8().await?;
-    let remedy = "A new member would take long to catch up. Use a faster link.";
+    let remedy = "A new member would take a long time to catch up. Use a faster link.";
     let sending = Figure::throughput("send in bulk", blocks.len() * block.len(), began, remedy);
     Ok(trips.into_iter().chain([sending]).collect())
 }
 
 async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Failure> {
-    let channel = client.connect("the cluster").await?;
+    let channel = client.connect("benchmark").await?;
     // Should we be killed, the keys go by themselves.
     let ttl = 3 * duration.as_secs().cast_signed() + 60;
     let grant = async |channel| {
@@ -281,7 +298,7 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
             .lease_grant(LeaseGrantRequest { ttl, id: 0 })
             .await
     };
-    let lease = client.write("a lease", grant).await?.id;
+    let lease = client.write("granting a lease", grant).await?.id;
     let key = |of: usize| format!("quorate-bench/{lease:x}/{of}").into();
     let put = async |of| {
         let request = PutRequest {
@@ -318,12 +335,11 @@ async fn cluster(client: &Client, duration: Duration) -> Result<Vec<Figure>, Fai
             .lease_revoke(LeaseRevokeRequest { id: lease })
             .await
     };
-    let revoked = client.again().write("the lease", revoke).await;
+    let revoked = client.again().write("revoking the lease", revoke).await;
     let (alone, reads, rate, together) =
         measured.map_err(|it| client.refusal("quorate-bench/", &it))?;
     revoked?;
-    let remedy =
-        "`quorate bench disk` and `quorate bench network` show whether one of them is the cause.";
+    let remedy = "Run `quorate bench disk` and `quorate bench network` to find the cause.";
     let times = [
         (["put, median", "put, p99"], alone, 50.0),
         (["get, median", "get, p99"], reads, 50.0),

@@ -1,4 +1,4 @@
-//! `quorate blame`: for each line of a value, the change that wrote it.
+//! `quorate blame`: shows the revision that last changed each line of a value.
 
 use std::ffi::OsString;
 
@@ -21,16 +21,21 @@ use crate::output::{Printer, shown};
 #[command(after_help = "\
 Examples:
   quorate blame app/config
-  quorate blame /registry/deployments/default/web     as YAML
+  quorate blame /registry/deployments/default/web    shown as YAML
 
-A ^ before a revision says that the line may be older: the history is compacted there, or --limit \
-was reached.")]
+A ^ before a revision means that the line may be older, because the history was compacted or \
+--limit was reached.")]
 pub struct BlameArgs {
     /// The key.
     #[arg(value_name = "KEY")]
     key: OsString,
-    /// Most changes to go back.
-    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Maximum number of changes to examine.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 200,
+        value_parser = clap::value_parser!(u64).range(1..)
+    )]
     limit: u64,
 }
 
@@ -40,7 +45,7 @@ pub async fn run(args: BlameArgs, common: &Common) -> Result<(), Failure> {
     let life = Vec::from_iter(history.changes.iter().take_while(|it| it.version > 0));
     let Some(&oldest) = life.last() else {
         return Err(Failure::refused(format!(
-            "key {} does not exist. `quorate history` shows whether it did.",
+            "key {} does not exist. Run `quorate history KEY` to see whether it was deleted.",
             shown(&key)
         )));
     };

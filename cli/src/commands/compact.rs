@@ -1,4 +1,4 @@
-//! `quorate compact`: drop the history before a revision.
+//! `quorate compact`: discards the history before a revision.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -15,15 +15,15 @@ use crate::output::{Printer, header};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate compact 1000                 reads below revision 1000 fail from now on
-  quorate compact 1000 --physical      and wait until the space is reclaimed
+  quorate compact 1000               discard the history before revision 1000
+  quorate compact 1000 --physical    also wait until the disk space is freed
 
-The newest value of every key stays, and reads at revision 1000 and above remain possible.")]
+The latest value of every key is kept. Reads at an earlier revision fail after the compaction.")]
 pub struct CompactArgs {
     /// The oldest revision that remains readable.
     #[arg(value_name = "REVISION", value_parser = parse_count)]
     revision: i64,
-    /// Return only when the old history has been removed from disk.
+    /// Wait until the compacted history is removed from disk.
     #[arg(long)]
     physical: bool,
 }

@@ -1,6 +1,6 @@
-//! `quorate completion`: verbs, options, contexts and keys at a press of Tab.
+//! `quorate completion`: shell completion of commands, options, contexts and keys.
 //!
-//! The script of each shell only hands the line to `quorate __complete`.
+//! Each shell's script only passes the current line to `quorate __complete`, which does the work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,9 +28,9 @@ Examples:
   source <(quorate completion zsh)      after compinit
   quorate completion fish | source
 
-Keys are completed from the cluster that the line names, one folder at a time.")]
+Keys are completed one level at a time, from the cluster that the command line selects.")]
 pub struct CompletionArgs {
-    /// The shell to write for.
+    /// The shell to print the script for.
     #[arg(value_enum, value_name = "SHELL")]
     shell: Supported,
 }
@@ -70,7 +70,8 @@ if [[ $funcstack[1] == _quorate ]]; then _quorate "$@"; else compdef _quorate qu
 "#;
 
 const FISH: &str = r#"function __quorate_complete
-    quorate __complete (commandline --current-process --cut-at-cursor) 2>/dev/null | string match '*'
+    quorate __complete (commandline --current-process --cut-at-cursor) 2>/dev/null |
+        string match '*'
     or __fish_complete_path (commandline --current-token)
 end
 complete --command quorate --no-files --arguments '(__quorate_complete)'
@@ -101,6 +102,7 @@ pub async fn complete(tree: &Command, line: &str) -> Vec<String> {
             .collect(),
         (None, _) => command
             .get_subcommands()
+            .filter(|it| !it.is_hide_set())
             .map(|it| it.get_name().to_owned())
             .collect(),
         (_, Some("KEY" | "PREFIX" | "RANGE_END")) => {

@@ -1,4 +1,4 @@
-//! `quorate context`: keep the options of several clusters under names.
+//! `quorate context`: manages named connection settings for clusters.
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -15,12 +15,12 @@ use crate::output::Printer;
     after_help = "\
 Examples:
   quorate context add prod --endpoints https://kv.example:2379 --cacert ca.crt
-  quorate ls --context prod               for one command
-  quorate context use prod                from now on
+  quorate ls --context prod    use the context for one command
+  quorate context use prod     make the context the default
   quorate context list
 
-They are kept in ~/.config/quorate/contexts.json, or in the file that QUORATE_CONTEXTS names. \
-Passwords are not: set QUORATE_PASSWORD."
+Contexts are stored in ~/.config/quorate/contexts.json, or in the file that QUORATE_CONTEXTS \
+specifies. Passwords are not stored. Set QUORATE_PASSWORD to provide one."
 )]
 pub struct ContextArgs {
     #[command(subcommand)]
@@ -29,22 +29,22 @@ pub struct ContextArgs {
 
 #[derive(Debug, Subcommand)]
 enum ContextCommand {
-    /// Keep --endpoints, --user and the options of TLS under a name.
+    /// Save --endpoints, --user and the TLS options under a name.
     Add {
-        /// Letters, digits, `-` and `_`.
+        /// The context name, which can contain letters, digits, `-` and `_`.
         name: String,
     },
-    /// Make a context the one for commands that name no cluster.
+    /// Set the current context, which commands use by default.
     Use {
-        /// Without one, commands go to localhost:2379 again.
+        /// The context name. Omit it to unset the current context.
         #[arg(value_name = "CONTEXT")]
         name: Option<String>,
     },
-    /// Show all contexts; a star marks the current one.
+    /// List all contexts. A * marks the current one.
     List,
-    /// Forget a context.
+    /// Remove a context.
     Remove {
-        /// Its name.
+        /// The context name.
         #[arg(value_name = "CONTEXT")]
         name: String,
     },
@@ -55,9 +55,14 @@ pub fn run(args: ContextArgs, common: &Common) -> Result<(), Failure> {
     match args.command {
         ContextCommand::List => return list(&all, &Printer::new(common, Format::Table)),
         ContextCommand::Add { name } => {
-            if !is_name(&name) || all.contexts.contains_key(&name) {
+            if !is_name(&name) {
                 return Err(Failure::usage(format!(
-                    "{name:?} is taken, or is not a name of letters, digits, - and _. Choose another."
+                    "{name:?} is not a valid context name. Use only letters, digits, - and _."
+                )));
+            }
+            if all.contexts.contains_key(&name) {
+                return Err(Failure::usage(format!(
+                    "context {name:?} already exists. Remove it first, or choose another name."
                 )));
             }
             all.contexts.insert(name, of(common)?);
@@ -87,7 +92,8 @@ fn of(common: &Common) -> Result<Context, Failure> {
     let user = common.login.login.clone();
     if user.as_ref().is_some_and(|user| user.contains(':')) {
         return Err(Failure::usage(
-            "a context keeps no password. Write --user NAME, and set QUORATE_PASSWORD when you use it.",
+            "a context cannot store a password. Use --user NAME, and set QUORATE_PASSWORD when \
+             you use the context.",
         ));
     }
     common.tls.client()?;

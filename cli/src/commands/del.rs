@@ -1,4 +1,4 @@
-//! `quorate del`: delete one key or a range of keys.
+//! `quorate del`: deletes a key or a range of keys.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -18,12 +18,12 @@ use super::get;
 #[command(after_help = "\
 Examples:
   quorate del greeting
-  quorate del app/ --prefix              all keys that begin with app/
-  quorate del a c                        a <= key < c
-  quorate del greeting --prev-kv         and print what was deleted
+  quorate del app/ --prefix         delete all keys with the prefix app/
+  quorate del a c                   delete the range a <= key < c
+  quorate del greeting --prev-kv    also print the deleted key and value
 
-Prints how many keys were deleted; deleting nothing is no error. The write is sent once: exit code 3
-means that it may or may not have happened.")]
+Prints the number of deleted keys. It is not an error if no key matches. The request is not \
+retried. Exit code 3 means that the keys may or may not have been deleted.")]
 pub struct DelArgs {
     #[command(flatten)]
     range: KeyRange,
@@ -36,8 +36,8 @@ pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
     let interval = args.range.interval()?;
     let what = interval.shown();
     let request = DeleteRangeRequest {
-        key: interval.key.into(),
-        range_end: interval.range_end.into(),
+        key: interval.key.clone().into(),
+        range_end: interval.range_end.clone().into(),
         prev_kv: args.prev_kv,
     };
     let client = Client::new(common)?;
@@ -46,6 +46,9 @@ pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
         kv.delete_range(request).await
     };
     let answer = client.write(&what, call).await?;
+    if answer.deleted == 0 && !interval.is_range() {
+        get::suggest_prefix(&client, &interval.key, "del PREFIX --prefix").await;
+    }
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {

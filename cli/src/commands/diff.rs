@@ -1,4 +1,4 @@
-//! `quorate diff` and `quorate revert`: what has changed since some moment, and the way back.
+//! `quorate diff` and `quorate revert`: compare keys between revisions, and restore earlier values.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -19,17 +19,17 @@ use crate::past::When;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate diff app/config                      what its last change did
+  quorate diff app/config                   show the last change
   quorate diff app/config --from 40 --to 42
-  quorate diff app/ --prefix --from 1h         all that the last hour changed
+  quorate diff app/ --prefix --from 1h      show the changes of the last hour
 
-WHEN is a revision, how long ago (90s, 10m, 2h, 7d), or a time as in RFC 3339. Objects of Kubernetes \
-are compared as YAML.")]
+WHEN is a revision, an age (90s, 10m, 2h, 7d) or an RFC 3339 time. Kubernetes objects are \
+compared as YAML.")]
 pub struct DiffArgs {
     /// The key.
     #[arg(value_name = "KEY")]
     key: OsString,
-    /// All keys that begin with KEY.
+    /// Compare all keys with the prefix KEY.
     #[arg(long, requires = "from")]
     prefix: bool,
     /// The earlier state [default: before the last change].
@@ -44,21 +44,21 @@ pub struct DiffArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate revert app/config                    undo its last change
+  quorate revert app/config                undo the last change
   quorate revert app/config --to 42
-  quorate revert app/ --prefix --to 10m        lists the changes, and asks
+  quorate revert app/ --prefix --to 10m    list the changes and ask to confirm
 
-The old values are written as new revisions, so a revert can be reverted. A key that somebody changes \
-meanwhile is not overwritten. With --prefix, keys that have or had a lease are left alone, and more \
-than 100 keys take several transactions.")]
+The earlier values are written as new revisions, so you can undo a revert. A key that another \
+client changes during the revert is not overwritten. With --prefix, keys that have or had a lease \
+are skipped, and each transaction changes at most 100 keys.")]
 pub struct RevertArgs {
     /// The key.
     #[arg(value_name = "KEY")]
     key: OsString,
-    /// All keys that begin with KEY; those made since are deleted.
+    /// Revert all keys with the prefix KEY. Keys that were created later are deleted.
     #[arg(long, requires = "to")]
     prefix: bool,
-    /// A revision, how long ago (10m, 2h), or a time [default: before the last change].
+    /// A revision, an age (10m, 2h) or an RFC 3339 time [default: before the last change].
     #[arg(long, value_name = "WHEN")]
     to: Option<When>,
     #[command(flatten)]
@@ -89,7 +89,8 @@ async fn states(
                 .ok_or_else(|| {
                     let key = shown(&interval.key);
                     Failure::refused(format!(
-                        "key {key} has no change whose past is still known."
+                        "key {key} has no changes since the last compaction. See `quorate history \
+                         KEY`."
                     ))
                 })?;
             (last - 1, last)
@@ -122,12 +123,12 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
             return Ok(());
         }
         if change.before.is_none() && change.has_lease() {
-            eprintln!("It had a lease, and comes back without one.");
+            eprintln!("The key had a lease. It is restored without one.");
         }
     } else if !args.preview.approves(&printer, &mut all, true)? {
         return Ok(());
     }
-    changes::apply(&client, &all).await?;
+    changes::apply(&client, &all, drop).await?;
     eprintln!(
         "Reverted {} to revision {revision}.",
         counted(all.len(), "key")

@@ -1,4 +1,4 @@
-//! `quorate edit`: change a value in an editor, without overwriting anybody else's change.
+//! `quorate edit`: edits a value in a text editor without overwriting a concurrent change.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -21,10 +21,11 @@ Examples:
   quorate edit app/config
   EDITOR='code --wait' quorate edit app/config
 
-The editor is that of VISUAL or EDITOR, else vi. If somebody changes the key meanwhile, nothing is \
-saved: you are shown their change, and your text is kept in a file. The key keeps its lease.")]
+VISUAL or EDITOR selects the editor, and the default is vi. If another client changes the key \
+while you edit it, nothing is saved. The command then shows that change and keeps your text in a \
+file. The key keeps its lease.")]
 pub struct EditArgs {
-    /// The key; it is created if it does not exist.
+    /// The key. It is created if it does not exist.
     #[arg(value_name = "KEY")]
     key: OsString,
 }
@@ -39,8 +40,8 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
         .unwrap_or_default();
     if std::str::from_utf8(&old).is_err() || old.contains(&0) {
         return Err(Failure::refused(format!(
-            "the value of {} is not text, and an editor would damage it. Use `quorate get \
-             --print-value-only` and `quorate put --value-file`.",
+            "the value of key {} is binary, and an editor would corrupt it. Use `quorate get \
+             --print-value-only` and `quorate put --value-file` instead.",
             shown(&key)
         )));
     }
@@ -51,7 +52,9 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
         .filter(|it| it.is_ascii_alphanumeric() || **it == b'.')
         .take(40);
     let suffix = format!("-{}", String::from_iter(name.copied().map(char::from)));
-    let no_file = |why: std::io::Error| Failure::refused(format!("no file for the editor: {why}."));
+    let no_file = |why: std::io::Error| {
+        Failure::refused(format!("cannot use a temporary file: {why}. Check TMPDIR."))
+    };
     let file = tempfile::Builder::new()
         .prefix("quorate-")
         .suffix(&suffix)
@@ -65,7 +68,7 @@ pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
     // Most editors end the last line, whether or not it was.
     new.pop_if(|last| *last == b'\n' && !old.ends_with(b"\n"));
     if new == old {
-        eprintln!("Not changed.");
+        eprintln!("No changes were made.");
     } else {
         let change = Change::put(key.into(), before, new.into());
         save(&client.afresh(), &printer, change)
@@ -90,7 +93,8 @@ fn edited(path: &Path) -> Result<Vec<u8>, Failure> {
     {
         Ok(status) if status.success() => read_file(path),
         _ => Err(Failure::refused(format!(
-            "the editor `{editor}` has failed; name another in EDITOR. Nothing was saved."
+            "the editor `{editor}` failed, and nothing was saved. Set VISUAL or EDITOR to use \
+             another editor."
         ))),
     }
 }
@@ -109,6 +113,6 @@ async fn save(client: &Client, printer: &Printer, change: Change) -> Result<(), 
         },
     )?;
     Err(Failure::refused(format!(
-        "somebody has changed key {key} meanwhile, as shown above. Nothing was saved."
+        "another client changed key {key} while you edited it, as shown above. Nothing was saved."
     )))
 }

@@ -1,4 +1,4 @@
-//! `quorate endpoint-health`: does each member answer a linearizable read?
+//! `quorate endpoint-health`: checks that each endpoint serves a linearizable read.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -24,13 +24,13 @@ const PROBE: &[u8] = b"health";
 #[command(after_help = "\
 Examples:
   quorate endpoint-health
-  quorate endpoint-health --cluster                    every member, not only --endpoints
+  quorate endpoint-health --cluster    check all members
   quorate endpoint-health --endpoints a:2379,b:2379
 
-Healthy means: the member answered a linearizable read, so it has contact with a quorum. The exit
-code is 1 when any member is not healthy.")]
+An endpoint is healthy if it serves a linearizable read, which requires a quorum. The exit code \
+is 1 if any endpoint is unhealthy.")]
 pub struct EndpointHealthArgs {
-    /// Ask every member of the cluster, found through --endpoints.
+    /// Check all members of the cluster, not only those in --endpoints.
     #[arg(long)]
     cluster: bool,
 }
@@ -62,7 +62,7 @@ pub async fn run(args: &EndpointHealthArgs, common: &Common) -> Result<(), Failu
         return Ok(());
     }
     Err(Failure::refused(format!(
-        "{} of {} members not healthy: {}. See `quorate status` and the log of each.",
+        "{} of {} endpoints are unhealthy: {}. Check `quorate status` and the members' logs.",
         sick.len(),
         results.len(),
         sick.join(", ")

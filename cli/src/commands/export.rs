@@ -1,10 +1,11 @@
-//! `quorate export`: keys as lines of JSON.
+//! `quorate export`: writes keys to standard output as JSON Lines, all from one revision.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::changes::{Scan, Source as _};
 use crate::client::Client;
@@ -13,6 +14,7 @@ use crate::input::Interval;
 use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
 use crate::past::At;
+use crate::progress;
 
 /// Options of `export`.
 #[derive(Args, Debug)]
@@ -21,10 +23,10 @@ Examples:
   quorate export app/ > app.jsonl
   quorate export app/ --at 1h | quorate import --context staging
 
-The first line has the revision and the number of keys, each further line one key. For a backup with \
-history, leases and users there is `quorate snapshot save`.")]
+The first line holds the revision and the number of keys. Each following line holds one key. To \
+back up history, leases and users too, use `quorate snapshot save`.")]
 pub struct ExportArgs {
-    /// The beginning the keys share; without one, all keys.
+    /// The key prefix. Omit it to export all keys.
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: OsString,
     #[command(flatten)]
@@ -34,15 +36,26 @@ pub struct ExportArgs {
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     if common.output.is_some_and(|format| format != Format::Json) {
         return Err(Failure::usage(
-            "an export is JSON. Leave out --output, or use `quorate list`.",
+            "an export is always JSON. Omit --output, or use `quorate list` for other formats.",
         ));
     }
     let (printer, client) = (Printer::new(common, Format::Json), Client::new(common)?);
     let interval = Interval::prefix(args.prefix.as_bytes());
     let mut scan = Scan::new(&client, &interval, args.at.revision(&client).await?).await?;
     printer.json(&json!({"revision": scan.revision, "keys": scan.count}))?;
-    while let Some(kv) = scan.next().await? {
+    let mut bar = None;
+    let shown_from = progress::output_delay().map(|delay| Instant::now() + delay);
+    let mut exported = 0;
+    loop {
+        if bar.is_none() && shown_from.is_some_and(|from| Instant::now() >= from) {
+            let total = scan.count.cast_unsigned();
+            bar = Some(progress::keys("Exporting", total).with_position(exported));
+            bar.iter().for_each(|bar| bar.reset_eta());
+        }
+        let Some(kv) = scan.next().await? else { break };
         printer.json(&key_value(&kv, false))?;
+        exported += 1;
+        bar.iter().for_each(|bar| bar.inc(1));
     }
     Ok(())
 }

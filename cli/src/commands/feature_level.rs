@@ -1,4 +1,4 @@
-//! `quorate feature-level`: shows the versions of the members, and ends the rollback window.
+//! `quorate feature-level`: shows the members' versions, and raises the feature level.
 
 use crate::login::Channel;
 use clap::{Args, Subcommand};
@@ -17,10 +17,10 @@ use crate::output::{Printer, Table, hex};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate feature-level          the level, and the version of each member
-  quorate feature-level raise    use the features of the new version now
+  quorate feature-level          show the level and each member's version
+  quorate feature-level raise    enable the new version's features now
 
-After all members are upgraded, the level rises when --rollback-window has passed (24 hours by
+After all members are upgraded, the level rises when --rollback-window has passed (24 hours by \
 default). Until then you can roll back. The level cannot be lowered.")]
 pub struct FeatureLevelArgs {
     #[command(subcommand)]
@@ -34,7 +34,7 @@ enum Action {
 }
 
 const NO_SERVICE: &str = "this member runs version 0.1.0, which is always at feature level 1. \
-                          Upgrade it, or use --endpoints to ask an upgraded member";
+                          Upgrade it, or set --endpoints to an upgraded member";
 
 pub async fn run(args: &FeatureLevelArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
@@ -52,7 +52,7 @@ async fn ask(client: &Client) -> Result<VersionsResponse, Failure> {
         }
     }
     let call = async |channel| versions(channel).await.map_err(explain);
-    client.read("the feature level", call).await
+    client.read("reading the feature level", call).await
 }
 
 pub async fn versions(channel: Channel) -> Result<Response<VersionsResponse>, Status> {
@@ -74,7 +74,7 @@ async fn raise(client: &Client, printer: &Printer) -> Result<(), Failure> {
             .await
             .map_err(explain)
     };
-    let raised = client.write("the feature level", call).await?;
+    let raised = client.write("raising the feature level", call).await?;
     let (from, to) = (raised.previous_level, raised.feature_level);
     match printer.format() {
         Format::Json => printer.json(&json!({"previous_level": from, "feature_level": to})),

@@ -1,4 +1,4 @@
-//! `quorate get`: read one key or a range of keys.
+//! `quorate get`: reads a key or a range of keys.
 
 use clap::{Args, ValueEnum};
 use quorate_api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -10,53 +10,63 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
 use crate::options::{Common, Format};
-use crate::output::{Printer, Table, escaped, header, key_value};
+use crate::output::{self, Printer, Table, counted, escaped, header, key_value, shown};
 use crate::past::When;
 
 /// Options of `get`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate get greeting                            key and value, a line each
-  quorate get greeting --print-value-only > file  the value, byte for byte
-  quorate get app/ --prefix                       all keys that begin with app/
-  quorate get a c                                 a <= key < c
+  quorate get greeting                     print the key and its value
+  quorate get greeting --print-value-only  print only the value, unchanged
+  quorate get app/ --prefix                read all keys with the prefix app/
+  quorate get a c                          read the range a <= key < c
   quorate get app/ --prefix --count-only
-  quorate get greeting --rev 42                   as it was at revision 42
-  quorate get greeting --at 10m                   as it was ten minutes ago
+  quorate get greeting --rev 42            read the value at revision 42
+  quorate get greeting --at 10m            read the value of ten minutes ago
   quorate get app/ --prefix --at 2026-01-31T14:30:00Z
   quorate get app/ --prefix --sort-by modify --order descend --limit 10
 
-Reads are linearizable; with --serializable the asked member answers from what it has. A read that
-fails is tried on the other endpoints until --timeout. A key that does not exist prints nothing.")]
+Reads are linearizable unless you add --serializable. A failed read is retried on the other \
+endpoints until --timeout expires. If the key does not exist, the output is empty and the exit \
+code is 0.")]
 pub struct GetArgs {
     #[command(flatten)]
     range: KeyRange,
-    /// Most keys to return; 0 means all.
+    /// Maximum number of keys to return. 0 means no limit.
     #[arg(long, value_name = "N", default_value = "0", value_parser = parse_count)]
     limit: i64,
-    /// Read the state at this revision; 0 means the newest.
-    #[arg(long, visible_alias = "revision", value_name = "REVISION", default_value = "0", value_parser = parse_count)]
+    /// Read at this revision. 0 means the latest revision.
+    #[arg(
+        long,
+        visible_alias = "revision",
+        value_name = "REVISION",
+        default_value = "0",
+        value_parser = parse_count
+    )]
     rev: i64,
-    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
+    /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
     #[arg(long, value_name = "WHEN", conflicts_with_all = ["rev", "serializable"])]
     at: Option<When>,
-    /// Leave out the values.
+    /// Print only the keys.
     #[arg(long)]
     keys_only: bool,
-    /// Only say how many keys there are.
-    #[arg(long, conflicts_with_all = ["keys_only", "print_value_only", "sort_by", "order", "limit"])]
+    /// Print only the number of keys.
+    #[arg(
+        long,
+        conflicts_with_all = ["keys_only", "print_value_only", "sort_by", "order", "limit"]
+    )]
     count_only: bool,
-    /// Print values without their keys; the value of a single key comes out byte for byte.
+    /// Print only the values. A single value is written to a file or a pipe unchanged.
     #[arg(long, conflicts_with = "keys_only")]
     print_value_only: bool,
-    /// Let the asked member answer from its own state, which may lag behind.
+    /// Read the member's local state, which may be stale.
     #[arg(long)]
     serializable: bool,
-    /// What to sort by.
+    /// The field to sort by.
     #[arg(long, value_enum, value_name = "FIELD")]
     sort_by: Option<SortField>,
-    /// Which way to sort.
+    /// The sort order.
     #[arg(long, value_enum, value_name = "ORDER")]
     order: Option<Direction>,
 }
@@ -66,13 +76,13 @@ pub struct GetArgs {
 enum SortField {
     /// The key.
     Key,
-    /// Changes since the key's creation.
+    /// The number of changes since the key was created.
     Version,
-    /// The revision of its creation.
+    /// The creation revision.
     Create,
-    /// The revision of its last change.
+    /// The modification revision.
     Modify,
-    /// The value, bytewise.
+    /// The value, in byte order.
     Value,
 }
 
@@ -81,7 +91,7 @@ enum SortField {
 enum Direction {
     /// Smallest first.
     Ascend,
-    /// Greatest first.
+    /// Largest first.
     Descend,
 }
 
@@ -121,7 +131,11 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
     if let Some(when) = args.at {
         request.revision = when.revision(&client).await?;
     }
+    let is_current = request.revision == 0;
     let answer = client.range(&interval.shown(), request).await?;
+    if answer.count == 0 && !interval.is_range() && is_current {
+        suggest_prefix(&client, &interval.key, "get PREFIX --prefix").await;
+    }
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {
@@ -132,6 +146,35 @@ pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
             print_values(&printer, &answer.kvs, interval.is_range())
         }
         Format::Simple => print_lines(&printer, &answer.kvs, args.keys_only),
+    }
+}
+
+/// Prints a hint if a key that was not found is the parent of other keys, as `app/` is of `app/a`.
+/// `command` is the command to suggest, with `PREFIX` as a placeholder.
+pub async fn suggest_prefix(client: &Client, key: &[u8], command: &str) {
+    if !output::shows_hints() {
+        return;
+    }
+    let prefix = [key.strip_suffix(b"/").unwrap_or(key), b"/"].concat();
+    let interval = Interval::prefix(&prefix);
+    let request = RangeRequest {
+        key: interval.key.into(),
+        range_end: interval.range_end.into(),
+        count_only: true,
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    let found = client.range("", request).await.map_or(0, |it| it.count);
+    if found > 0 {
+        let word = escaped(&prefix);
+        let word = shlex::try_quote(&word).unwrap_or_default();
+        output::hint(&format!(
+            "Key {} does not exist, but the prefix {} has {}.\nTry `quorate {}`.",
+            shown(key),
+            shown(&prefix),
+            counted(found as usize, "key"),
+            command.replace("PREFIX", &word),
+        ));
     }
 }
 

@@ -1,4 +1,4 @@
-//! `quorate history`: what has become of a key, when and by whom.
+//! `quorate history`: lists the changes of a key, with their times and authors.
 
 use std::ffi::OsString;
 
@@ -18,17 +18,17 @@ use crate::output::{Printer, Table, escaped};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate history greeting                 every change that is still known, the newest first
-  quorate history greeting --limit 1       who changed it last, and when
-  quorate get greeting --rev 42            the value that one of them wrote
+  quorate history greeting              list all changes, latest first
+  quorate history greeting --limit 1    show who changed the key last, and when
+  quorate get greeting --rev 42         read the value that a change wrote
 
-The history reaches back to the last compaction. Times are those of the leader. Members started with
---history-authors=false do not note who made a change.")]
+The history goes back to the last compaction. Times come from the leader's clock. Members that \
+run with --history-authors=false do not record who made a change.")]
 pub struct HistoryArgs {
     /// The key.
     #[arg(value_name = "KEY")]
     key: OsString,
-    /// Most changes to show; 0 means as many as a member tells at once, 10000.
+    /// Maximum number of changes to show. 0 means the server's limit of 10000.
     #[arg(long, value_name = "N", default_value = "0")]
     limit: u64,
 }
@@ -44,11 +44,14 @@ pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesRe
 }
 
 pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
-    let key = key_bytes(&args.key)?;
+    let (key, client) = (key_bytes(&args.key)?, Client::new(common)?);
     let ChangesResponse {
         changes,
         compact_revision,
-    } = of_key(&Client::new(common)?, &key, args.limit).await?;
+    } = of_key(&client, &key, args.limit).await?;
+    if changes.is_empty() {
+        super::get::suggest_prefix(&client, &key, "ls PREFIX").await;
+    }
     let printer = Printer::new(common, Format::Table);
     match printer.format() {
         Format::Json => {
@@ -63,7 +66,8 @@ pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
             printer.table(&table)?;
             if compact_revision > 0 {
                 eprintln!(
-                    "Compacted at revision {compact_revision}: what was replaced before is gone."
+                    "The history was compacted at revision {compact_revision}. Earlier versions \
+                     are not available."
                 );
             }
             Ok(())

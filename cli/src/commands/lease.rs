@@ -1,4 +1,4 @@
-//! `quorate lease`: grant, keep alive, show and revoke leases.
+//! `quorate lease`: grants, renews, inspects and revokes leases.
 
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
@@ -19,8 +19,8 @@ use crate::output::{Printer, escaped};
 #[command(after_help = "\
 Examples:
   id=$(quorate lease grant 30)
-  quorate put worker/7 alive --lease $id     deleted when the lease ends
-  quorate lease keep-alive $id               until it is interrupted
+  quorate put worker/7 alive --lease $id    the key expires with the lease
+  quorate lease keep-alive $id              renew the lease until Ctrl-C
   quorate lease show $id")]
 pub struct LeaseArgs {
     #[command(subcommand)]
@@ -29,32 +29,32 @@ pub struct LeaseArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Grant a lease, and print its ID.
+    /// Grant a lease and print its ID.
     Grant {
-        /// How long it lasts without a keep-alive: seconds, or a duration such as 5m.
+        /// The time to live (TTL), in seconds or as a duration such as 5m.
         #[arg(value_name = "SECONDS", value_parser = parse_ttl)]
         ttl: i64,
     },
-    /// Renew a lease again and again; fails when it has ended.
+    /// Renew a lease until interrupted. Fails if the lease expires or is revoked.
     KeepAlive {
         #[command(flatten)]
         lease: Named,
-        /// Renew it once.
+        /// Renew the lease once and exit.
         #[arg(long)]
         once: bool,
     },
-    /// Show the seconds that remain of a lease, and its keys.
+    /// Show a lease's remaining TTL and its keys.
     #[command(visible_alias = "timetolive")]
     Show(Named),
     /// List all leases.
     List,
-    /// End a lease, and delete its keys.
+    /// Revoke a lease and delete its keys.
     Revoke(Named),
 }
 
 #[derive(Args, Debug)]
 struct Named {
-    /// The lease, in hexadecimal.
+    /// The lease ID, in hexadecimal.
     #[arg(value_parser = parse_lease)]
     id: i64,
 }
@@ -71,7 +71,7 @@ impl Held {
     pub async fn grant(client: &Client, ttl: i64) -> Result<Self, Failure> {
         let (asked, request) = (Instant::now(), pb::LeaseGrantRequest { id: 0, ttl });
         let call = async |channel| api::lease(channel).lease_grant(request).await;
-        let granted = client.write("a new lease", call).await?;
+        let granted = client.write("granting a lease", call).await?;
         Ok(Self::new(granted.id, granted.ttl, asked))
     }
 
@@ -114,7 +114,8 @@ impl Held {
                 }
                 Err(_) => {
                     return Failure::refused(format!(
-                        "{} could not be renewed in time, and may have ended.",
+                        "{} could not be renewed within its TTL and may have expired. Check \
+                         `quorate endpoint-health`.",
                         name(self.id)
                     ));
                 }
@@ -138,7 +139,8 @@ fn name(id: i64) -> String {
 
 fn ended(id: i64) -> Failure {
     Failure::refused(format!(
-        "{} has ended, or never existed. `quorate lease list` shows those there are.",
+        "{} has expired, was revoked or never existed. `quorate lease list` shows the active \
+         leases.",
         name(id)
     ))
 }

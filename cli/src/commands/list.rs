@@ -1,7 +1,6 @@
-//! `quorate list`: the keys under a prefix, in pages that all show one revision.
+//! `quorate list`: lists the keys with a prefix, in pages that are all read at one revision.
 //!
-//! A million keys pass through without being held at once, except as a table or JSON document,
-//! which need all of them.
+//! The simple format is streamed page by page. The table and JSON formats hold all keys in memory.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -25,30 +24,36 @@ const PAGE_KEYS: i64 = 1_000;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate list                      every key
-  quorate list app/                 the keys that begin with app/
-  quorate list app/ --values        with their values
+  quorate list                  list all keys
+  quorate list app/             list the keys with the prefix app/
+  quorate list app/ --values    also print the values
   quorate list app/ --limit 20 -o table
 
-All pages are read at one revision, so that the list is a state the store really had. --timeout
-bounds each page. When a compaction overtakes that revision on the way, the command fails.")]
+Keys are read in pages, all at the same revision, so the list is consistent. --timeout applies to \
+each page. The command fails if that revision is compacted before the last page is read.")]
 pub struct ListArgs {
-    /// The beginning the keys share; empty or absent means all keys.
+    /// The key prefix. Omit it to list all keys.
     #[arg(value_name = "PREFIX", default_value = "")]
     prefix: OsString,
-    /// Print the values as well.
+    /// Also print the values.
     #[arg(long)]
     values: bool,
-    /// Most keys to print; 0 means all.
+    /// Maximum number of keys to print. 0 means no limit.
     #[arg(long, value_name = "N", default_value = "0", value_parser = parse_count)]
     limit: i64,
-    /// Read the state at this revision; 0 means the newest.
-    #[arg(long, visible_alias = "revision", value_name = "REVISION", default_value = "0", value_parser = parse_count)]
+    /// Read at this revision. 0 means the latest revision.
+    #[arg(
+        long,
+        visible_alias = "revision",
+        value_name = "REVISION",
+        default_value = "0",
+        value_parser = parse_count
+    )]
     rev: i64,
-    /// Read the state at a revision, a while ago (90s, 1h30m, 7d), or at a time (RFC 3339).
+    /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
     #[arg(long, value_name = "WHEN", conflicts_with_all = ["rev", "serializable"])]
     at: Option<When>,
-    /// Let the asked member answer from its own state, which may lag behind.
+    /// Read the member's local state, which may be stale.
     #[arg(long)]
     serializable: bool,
 }

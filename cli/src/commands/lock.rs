@@ -1,5 +1,6 @@
-//! `quorate lock` and `quorate elect`: wait for one's turn, and hold it for as long as a lease
-//! lasts.
+//! `quorate lock` and `quorate elect`: acquire a lock or leadership, and hold it with a lease.
+//!
+//! Both commands campaign in an election. A lock is an election whose value is empty.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -27,19 +28,20 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate lock deploy -- ./deploy.sh --all     one at a time, in the order of arrival
-  quorate lock deploy                          until it is interrupted
+  quorate lock deploy -- ./deploy.sh --all    hold the lock while a command runs
+  quorate lock deploy                         hold the lock until Ctrl-C
 
-It waits for ever, or for --timeout, and ends with the command's exit code.
+Waiters acquire the lock in order of arrival. Without --timeout, the wait has no limit. The exit \
+code is that of COMMAND.
 
-The command is killed when the lease cannot be renewed in time, or $QUORATE_LOCK_KEY is deleted;
-what it has started itself is not. If this program is paused or killed the command runs on, so pass
-$QUORATE_LOCK_REVISION to whatever the lock protects: each holder has a higher one.")]
+COMMAND is killed if the lease cannot be renewed in time or the key $QUORATE_LOCK_KEY is deleted. \
+Its child processes are not killed. If quorate itself is paused or killed, COMMAND keeps running \
+without the lock. To guard against that, pass $QUORATE_LOCK_REVISION to the protected resource as \
+a fencing token. It increases with each holder.")]
 pub struct LockArgs {
     #[command(flatten)]
     queue: Queue,
-    /// What to run while the lock is held.
-    #[arg(last = true)]
+    /// The command to run while the lock is held. Put -- before it if it has options.
     command: Vec<OsString>,
 }
 
@@ -47,24 +49,24 @@ pub struct LockArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate elect primary 10.0.0.7     lead with this value, until it is interrupted
-  quorate elect primary --listen     print the value of each leader")]
+  quorate elect primary 10.0.0.7    campaign with this value until Ctrl-C
+  quorate elect primary --listen    print the value of each new leader")]
 pub struct ElectArgs {
     #[command(flatten)]
     queue: Queue,
-    /// What others see while this one leads.
+    /// The value to publish while this process is the leader.
     #[arg(required_unless_present = "listen")]
     value: Option<String>,
-    /// Only follow who leads.
+    /// Observe the election without campaigning.
     #[arg(long, short, conflicts_with_all = ["value", "ttl"])]
     listen: bool,
 }
 
 #[derive(Args, Debug)]
 struct Queue {
-    /// Its keys lie under NAME/.
+    /// The name of the lock or election. Its keys have the prefix NAME/.
     name: String,
-    /// After so long the next one has its turn if this program vanishes.
+    /// The lease TTL. If this process dies, the next waiter takes over within this time.
     #[arg(long, value_name = "SECONDS", value_parser = parse_ttl, default_value_t = 10)]
     ttl: i64,
 }
@@ -113,7 +115,10 @@ async fn hold(
     common: &Common,
 ) -> Result<(), Failure> {
     let (client, printer) = (Client::new(common)?, Printer::endless(common)?);
-    let listen = |kind| signal(kind).map_err(|error| Failure::refused(format!("signals: {error}")));
+    let listen = |kind| {
+        signal(kind)
+            .map_err(|error| Failure::refused(format!("cannot install signal handlers: {error}")))
+    };
     let (mut hangup, mut interrupt, mut terminate) = (
         listen(SignalKind::hangup())?,
         listen(SignalKind::interrupt())?,
@@ -130,7 +135,8 @@ async fn hold(
         let claim = timeout(limit, campaign(&client, &queue.name, request)).await;
         let late = |_| {
             Failure::refused(format!(
-                "{}: our turn did not come within {limit:?}.",
+                "{}: not acquired within {limit:?}. Raise --timeout, or omit it to wait \
+                 indefinitely.",
                 queue.name
             ))
         };
@@ -142,7 +148,7 @@ async fn hold(
     };
     let stopped = || match command {
         [] => Ok(()),
-        _ => Err(Failure::refused("interrupted before the command had ended")),
+        _ => Err(Failure::refused("interrupted before the command finished")),
     };
     let result = tokio::select! {
         result = work => result,
@@ -177,12 +183,10 @@ async fn run(command: &[OsString], claim: &LeaderKey, printer: &Printer) -> Resu
             let code = status.code().and_then(|code| code.try_into().ok());
             Err(Failure::Child(
                 code.unwrap_or(1),
-                format!("{program} ended with {status}"),
+                format!("{program} failed ({status})"),
             ))
         }
-        Err(error) => Err(Failure::usage(format!(
-            "{program} cannot be started: {error}"
-        ))),
+        Err(error) => Err(Failure::usage(format!("cannot start {program}: {error}"))),
     }
 }
 
@@ -205,7 +209,9 @@ async fn deleted(client: &Client, claim: &LeaderKey) -> Failure {
             .await
             .is_ok_and(|it| it.count == 0)
         {
-            return Failure::refused(format!("{what} was deleted: our turn is over."));
+            return Failure::refused(format!(
+                "key {what} was deleted, so this process is no longer the holder."
+            ));
         }
     }
 }

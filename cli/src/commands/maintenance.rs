@@ -1,4 +1,4 @@
-//! `quorate alarm`, `defrag` and `hashkv`.
+//! `quorate alarm`, `quorate defrag` and `quorate hashkv`: commands of etcd's Maintenance service.
 
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
@@ -13,14 +13,14 @@ use crate::endpoints::Endpoints;
 use crate::failure::Failure;
 use crate::input::parse_count;
 use crate::options::{Common, Format};
-use crate::output::{Printer, hex};
+use crate::output::{self, Printer, hex};
 
 /// Options of `alarm`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   quorate alarm list
-  quorate alarm disarm           after deleting and compacting, or raising the quota")]
+  quorate alarm disarm    after you free space or raise the quota")]
 pub struct AlarmArgs {
     #[command(subcommand)]
     command: AlarmCommand,
@@ -28,9 +28,9 @@ pub struct AlarmArgs {
 
 #[derive(Debug, PartialEq, Subcommand)]
 enum AlarmCommand {
-    /// Show the alarms that are raised.
+    /// List the active alarms.
     List,
-    /// Disarm them all, and show which they were.
+    /// Disarm all alarms and print them.
     Disarm,
 }
 
@@ -40,10 +40,10 @@ enum AlarmCommand {
 Example:
   quorate defrag --cluster
 
-For members of etcd, and for scripts that were written for them. A member of Quorate frees space
-all the time, and answers at once.")]
+This command exists for etcd members and for scripts that were written for etcd. A Quorate member \
+frees disk space continuously, so it responds immediately.")]
 pub struct DefragArgs {
-    /// Ask every member of the cluster, found through --endpoints.
+    /// Defragment all members of the cluster, not only those in --endpoints.
     #[arg(long)]
     cluster: bool,
 }
@@ -52,15 +52,16 @@ pub struct DefragArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate hashkv --cluster                 do all members hold the same?
-  quorate hashkv --rev 1000 --timeout 5m   it reads the whole history
+  quorate hashkv --cluster                  check that all members agree
+  quorate hashkv --rev 1000 --timeout 5m    allow time to read a long history
 
-The exit code is 1 when members differ that have compacted equally far.")]
+Without --cluster, only the members in --endpoints are compared. The exit code is 1 if members \
+with the same compaction revision have different hashes.")]
 pub struct HashkvArgs {
-    /// Ask every member of the cluster, found through --endpoints.
+    /// Compare all members of the cluster, not only those in --endpoints.
     #[arg(long)]
     cluster: bool,
-    /// Hash up to this revision, instead of the newest that all have.
+    /// Hash up to this revision [default: the latest revision that all endpoints have].
     #[arg(long, value_name = "REVISION", value_parser = parse_count)]
     rev: Option<i64>,
 }
@@ -120,6 +121,7 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     }
     let (mut rows, mut records) = (Vec::new(), Vec::new());
     let (mut by_compaction, mut differ) = (BTreeMap::new(), false);
+    let is_alone = members.len() == 1 && !args.cluster;
     for member in members {
         let call = async |channel| {
             api::maintenance(channel)
@@ -136,7 +138,9 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
             answer.compact_revision,
         );
         differ |= *by_compaction.entry(compacted).or_insert(hash) != hash;
-        records.push(json!({"endpoint": endpoint, "hash": hash, "revision": revision, "compacted": compacted}));
+        records.push(json!({
+            "endpoint": endpoint, "hash": hash, "revision": revision, "compacted": compacted,
+        }));
         rows.push(vec![
             endpoint,
             hash.to_string(),
@@ -146,10 +150,13 @@ pub async fn hashkv(args: &HashkvArgs, common: &Common) -> Result<(), Failure> {
     }
     let heading = ["ENDPOINT", "HASH", "REVISION", "COMPACTED"];
     Printer::new(common, Format::Table).records(&heading, rows, &json!({"members": records}))?;
+    if is_alone {
+        output::hint("Only one member was hashed. Add --cluster to compare all members.");
+    }
     if differ {
         return Err(Failure::refused(format!(
-            "the members differ at revision {revision}. Save a snapshot of each, then replace those \
-             in the minority."
+            "the members' hashes differ at revision {revision}. Save a snapshot of each member, \
+             and then replace the members in the minority."
         )));
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! `quorate member`: show and change who is in the cluster.
+//! `quorate member`: lists and changes the cluster membership.
 //!
-//! Members may be named by ID or by name. A change is sent once; a name is resolved by a read
-//! before.
+//! A member can be specified by ID or by name. The membership is read first to resolve it, and the
+//! change is then sent once.
 
 use clap::{Args, Subcommand};
 use quorate_api::client as api;
@@ -28,7 +28,7 @@ Examples:
   quorate member promote 8e9e05c52164694d
   quorate member remove node3
 
-A member is named by its ID or, when that is unambiguous, by its name."
+Specify a member by its ID, or by its name if the name is unique."
 )]
 pub struct MemberArgs {
     #[command(subcommand)]
@@ -37,48 +37,54 @@ pub struct MemberArgs {
 
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
-    /// Show the members.
+    /// List the members.
     #[command(after_help = "\
 Examples:
   quorate member list
   quorate member list -o json")]
     List {
-        /// Let the asked member answer from its own state, which may lag behind.
+        /// Read the member's local state, which may be stale.
         #[arg(long)]
         serializable: bool,
     },
-    /// Add a member; then start its node with `--initial-cluster-state existing`.
+    /// Add a member. Then start it with `--initial-cluster-state existing`.
     #[command(after_help = "\
 Examples:
-  quorate member add --peer-urls http://10.0.0.4:2380             as learner (promote it later)
-  quorate member add --peer-urls http://10.0.0.4:2380 --voter     as voter at once
+  quorate member add --peer-urls http://10.0.0.4:2380            add a learner
+  quorate member add --peer-urls http://10.0.0.4:2380 --voter    add a voter
 
-A learner receives the log without counting for the quorum, so adding one cannot cost the quorum. A
-voter that does not come up can.")]
+A learner replicates the log but does not count toward the quorum, so adding one is safe. Promote \
+it after it catches up. Adding a voter that fails to start can cause a loss of quorum.")]
     Add {
-        /// Where the others will reach it, separated by commas.
-        #[arg(long, value_name = "URLS", required = true, value_delimiter = ',', value_parser = parse_peer_url)]
+        /// Comma-separated peer URLs of the new member.
+        #[arg(
+            long,
+            value_name = "URLS",
+            required = true,
+            value_delimiter = ',',
+            value_parser = parse_peer_url
+        )]
         peer_urls: Vec<String>,
-        /// Add it as learner; this is the default.
+        /// Add the member as a learner. This is the default.
         #[arg(long, conflicts_with = "voter")]
         learner: bool,
-        /// Add it as voter at once.
+        /// Add the member as a voter.
         #[arg(long)]
         voter: bool,
     },
-    /// Make a learner that has caught up a voter.
+    /// Promote a learner that has caught up to a voter.
     #[command(after_help = "Example:\n  quorate member promote 8e9e05c52164694d")]
     Promote {
         /// ID or name of the learner.
         member: String,
     },
-    /// Remove a member for good: its ID never returns.
+    /// Remove a member permanently. Its ID is never reused.
     #[command(after_help = "Example:\n  quorate member remove node3")]
     Remove {
         /// ID or name of the member.
         member: String,
     },
-    /// Change where the others reach a member.
+    /// Update a member's peer URLs.
     #[command(after_help = "\
 Example:
   quorate member update node3 --peer-urls http://10.0.0.9:2380")]
@@ -86,7 +92,13 @@ Example:
         /// ID or name of the member.
         member: String,
         /// The new peer URLs, separated by commas.
-        #[arg(long, value_name = "URLS", required = true, value_delimiter = ',', value_parser = parse_peer_url)]
+        #[arg(
+            long,
+            value_name = "URLS",
+            required = true,
+            value_delimiter = ',',
+            value_parser = parse_peer_url
+        )]
         peer_urls: Vec<String>,
     },
 }
@@ -95,7 +107,7 @@ Example:
 fn parse_peer_url(url: &str) -> Result<String, String> {
     if !url.starts_with("http://") && !url.starts_with("https://") {
         return Err(
-            "write a peer URL with scheme and port, such as http://10.0.0.4:2380".to_owned(),
+            "a peer URL needs a scheme and a port, such as http://10.0.0.4:2380".to_owned(),
         );
     }
     Endpoint::parse(url)?;
@@ -141,9 +153,9 @@ async fn add(
     let said = if is_learner {
         format!("added learner {id}; start its node, then run `quorate member promote {id}`")
     } else if added.is_learner {
-        format!("added {id}; start its node now, it votes once it has caught up")
+        format!("added {id}; start its node now, and it becomes a voter when it has caught up")
     } else {
-        format!("added voter {id}; start its node now, the quorum counts on it")
+        format!("added voter {id}; start its node now, because it counts toward the quorum")
     };
     finish(common, answer.header.as_ref(), &answer.members, said)
 }
@@ -192,7 +204,7 @@ pub async fn list(client: &Client, linearizable: bool) -> Result<MemberListRespo
             .member_list(MemberListRequest { linearizable })
             .await
     };
-    client.read("the membership", call).await
+    client.read("listing the members", call).await
 }
 
 /// Where clients reach the members, from the membership as one of the endpoints has it.
@@ -209,8 +221,7 @@ pub async fn client_endpoints(client: &Client) -> Result<Endpoints, Failure> {
     let endpoints: Vec<Endpoint> = urls.filter_map(|url| Endpoint::parse(url).ok()).collect();
     Endpoints::from_endpoints(endpoints).ok_or_else(|| {
         Failure::refused(
-            "no member has published a client address that this command can use. \
-             Name them with --endpoints.",
+            "no member advertises a usable client URL. List the members in --endpoints instead.",
         )
     })
 }
@@ -239,14 +250,14 @@ fn choose(members: &[Member], wanted: &str) -> Result<u64, String> {
                 .map(|member| format!("{} ({})", hex(member.id), name(member)))
                 .collect();
             Err(format!(
-                "there is no member {wanted:?}; the members are {}. Nothing was changed.",
+                "member {wanted:?} does not exist. The members are {}. Nothing was changed.",
                 known.join(", ")
             ))
         }
         (several, _) => {
             let ids: Vec<String> = several.iter().map(|id| hex(*id)).collect();
             Err(format!(
-                "{} members are called {wanted:?}: {}. Name the one you mean by its ID.",
+                "{} members are named {wanted:?}: {}. Specify the member by its ID.",
                 several.len(),
                 ids.join(", ")
             ))
@@ -288,7 +299,8 @@ fn print(
                 "STARTED",
                 "PEER URLS",
                 "CLIENT URLS",
-            ]);
+            ])
+            .optional(&["STARTED"]);
             members.iter().for_each(|member| table.row(cells(member)));
             printer.table(&table)
         }

@@ -1,4 +1,4 @@
-//! One file per verb; each declares its options and runs them.
+//! The commands. Each module declares the options of its commands and runs them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `quorate move-leader`: hand leadership to another voter.
+//! `quorate move-leader`: transfers leadership to another voting member.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -20,9 +20,10 @@ Examples:
   quorate move-leader node2
   quorate move-leader 8e9e05c52164694d
 
-The leader is found through --endpoints and asked; it hands over to a voter that has everything.")]
+The command finds the leader through --endpoints. The leader transfers leadership after the \
+target member has caught up.")]
 pub struct MoveLeaderArgs {
-    /// ID or name of the voter that is to lead.
+    /// ID or name of the voting member that should become the leader.
     #[arg(value_name = "MEMBER")]
     member: String,
 }
@@ -46,7 +47,7 @@ pub async fn run(args: &MoveLeaderArgs, common: &Common) -> Result<(), Failure> 
     match printer.format() {
         Format::Json => printer.json(&json!({ "from": hex(leader), "to": hex(target_id) })),
         Format::Table | Format::Simple if leader == target_id => {
-            printer.line(format!("member {} leads already", hex(target_id)))
+            printer.line(format!("member {} is already the leader", hex(target_id)))
         }
         Format::Table | Format::Simple => printer.line(format!(
             "leadership moved from {} to {}",
@@ -72,7 +73,8 @@ async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
     }
     if leader == 0 {
         return Err(Failure::refused(format!(
-            "no leader is known to {}. Wait for the election, or bring members back.",
+            "no endpoint reports a leader (tried {}). Wait for the election, or start the \
+             members that are down.",
             client.endpoints()
         )));
     }
@@ -84,8 +86,8 @@ async fn leader(client: &Client) -> Result<(u64, Endpoints), Failure> {
     let endpoints = urls.filter_map(|url| Endpoint::parse(url).ok()).collect();
     let endpoints = Endpoints::from_endpoints(endpoints).ok_or_else(|| {
         Failure::refused(format!(
-            "the leader, member {}, has published no client address this command can use. \
-             Name it with --endpoints.",
+            "the leader, member {}, does not advertise a usable client URL. Add its address to \
+             --endpoints.",
             hex(leader)
         ))
     })?;

@@ -1,4 +1,4 @@
-//! `quorate operator`: the operator itself, and tools around the KvCluster resource.
+//! `quorate operator`: runs the operator, prints the KvCluster CRD, and validates manifests.
 
 use std::path::PathBuf;
 
@@ -30,15 +30,15 @@ pub struct OperatorArgs {
 enum OperatorCommand {
     /// Run the operator on Kubernetes.
     Run(Box<operator_run::RunArgs>),
-    /// Print the CustomResourceDefinition of KvCluster.
+    /// Print the KvCluster CustomResourceDefinition.
     #[command(after_help = "Example:\n  quorate operator crd | kubectl apply -f -")]
     Crd,
-    /// Check a KvCluster manifest without applying it.
+    /// Validate a KvCluster manifest without applying it.
     #[command(after_help = "\
 Example:
   quorate operator check deploy/examples/kvcluster.yaml
 
-The exit code is 2 when the manifest would be refused.")]
+The exit code is 2 if the manifest is invalid.")]
     Check {
         /// The KvCluster manifest (YAML).
         #[arg(value_name = "MANIFEST")]

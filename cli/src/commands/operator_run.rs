@@ -1,6 +1,6 @@
-//! `quorate operator run`: the operator as a process on Kubernetes.
+//! `quorate operator run`: runs the Kubernetes operator.
 //!
-//! Here are the options, the signals and the log; the operator crate does the work.
+//! This module handles the options, signals and logging. The controller is in the operator crate.
 
 use std::net::SocketAddr;
 
@@ -16,24 +16,24 @@ use crate::failure::Failure;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate operator run                                       every cluster of every namespace
+  quorate operator run    manage the KvClusters in all namespaces
   quorate operator run --watch-namespaces=shop,bank --leader-elect=false
 
-Access is by the pod's service account, or by KUBECONFIG.")]
+The operator authenticates with the pod's service account, or with KUBECONFIG.")]
 pub struct RunArgs {
-    /// Namespaces whose KvClusters are managed, separated by commas; by default all.
+    /// Comma-separated namespaces to watch [default: all namespaces].
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     watch_namespaces: Vec<String>,
-    /// Manage only KvClusters with these labels, such as team=shop.
+    /// Manage only the KvClusters that match this label selector, such as team=shop.
     #[arg(long, value_name = "SELECTOR")]
     watch_selector: Option<String>,
-    /// Work only while holding a Lease, so that several operators can stand by.
+    /// Use leader election, so that only one operator replica is active.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set)]
     leader_elect: bool,
-    /// The Lease's name.
+    /// The name of the leader election Lease.
     #[arg(long, value_name = "NAME", default_value = "quorate-operator")]
     lease_name: String,
-    /// The Lease's namespace; by default the pod's own.
+    /// The namespace of the leader election Lease.
     #[arg(
         long,
         value_name = "NAMESPACE",
@@ -42,7 +42,7 @@ pub struct RunArgs {
         hide_env_values = true
     )]
     lease_namespace: String,
-    /// Who this process is, in the Lease and in events; by default the pod's name.
+    /// The name of this replica in the Lease and in events.
     #[arg(
         long,
         value_name = "NAME",
@@ -51,19 +51,19 @@ pub struct RunArgs {
         hide_env_values = true
     )]
     identity: String,
-    /// Where /healthz, /readyz and /metrics are served.
+    /// The address that serves /healthz, /readyz and /metrics.
     #[arg(long, value_name = "HOST:PORT", default_value = "0.0.0.0:8080")]
     listen: SocketAddr,
-    /// DNS domain of the Kubernetes cluster; not needed where resolvers complete names.
+    /// The DNS domain of the Kubernetes cluster. Not needed if the DNS search path includes it.
     #[arg(long, value_name = "DOMAIN")]
     cluster_domain: Option<String>,
-    /// Clusters that are worked on at the same time.
+    /// Maximum number of KvClusters to reconcile concurrently.
     #[arg(long, value_name = "N", default_value_t = 8)]
     max_concurrent_reconciles: u16,
-    /// How much is logged.
+    /// The log level.
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = Level::Info)]
     log_level: Level,
-    /// How log lines look.
+    /// The log format.
     #[arg(long, value_enum, value_name = "FORMAT", default_value_t = LogFormat::Json)]
     log_format: LogFormat,
 }
@@ -78,7 +78,7 @@ enum Level {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
     /// Plain text.
     Text,
@@ -99,7 +99,7 @@ pub async fn run(args: RunArgs) -> Result<(), Failure> {
         warnings: Vec::new(),
     };
     logging::init(&log)
-        .map_err(|error| Failure::refused(format!("the log cannot be opened: {error}")))?;
+        .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
     let lease = args.leader_elect.then_some(LeaseName {
         namespace: args.lease_namespace,
         name: args.lease_name,

@@ -1,7 +1,7 @@
-//! `quorate probe`: wait until a health page says yes.
+//! `quorate probe`: waits until an HTTP health endpoint reports success.
 //!
-//! The image has no shell and no curl; this is what a test pod or a health check of a container
-//! runs. Must not know: what the page is about.
+//! The container image has no shell and no curl, so test pods and container health checks use this
+//! command. It checks only the status code.
 
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ Examples:
   quorate probe http://localhost:2379/readyz
   quorate probe http://quorate-operator-metrics:8080/readyz --timeout 30s
 
-Asks again until the page answers 200 or --timeout has passed; then the exit code is 1.")]
+The request is repeated until the endpoint returns status 200. The exit code is 1 if --timeout \
+expires first.")]
 pub struct ProbeArgs {
-    /// The page, as http://host:port/path.
+    /// The health endpoint, as http://host:port/path.
     #[arg(value_name = "URL", value_parser = Page::parse)]
     page: Page,
 }
@@ -42,16 +43,16 @@ impl Page {
     fn parse(text: &str) -> Result<Page, String> {
         let rest = text
             .strip_prefix("http://")
-            .ok_or("write it as http://host:port/path; pages of health are not encrypted")?;
+            .ok_or("use the form http://host:port/path; HTTPS is not supported")?;
         let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let port = address
             .rsplit_once(':')
             .map(|(_, port)| port.parse::<u16>());
         if !matches!(port, Some(Ok(1..))) {
-            return Err(format!("`{address}` names no port; write it as host:port"));
+            return Err(format!("`{address}` has no valid port; use host:port"));
         }
         if text.contains(|c: char| c.is_whitespace() || c.is_control()) {
-            return Err("an address has no blanks in it".to_owned());
+            return Err("a URL cannot contain spaces or control characters".to_owned());
         }
         Ok(Page {
             address: address.to_owned(),
@@ -64,12 +65,12 @@ impl Page {
         let address = &self.address;
         let mut stream = TcpStream::connect(address)
             .await
-            .map_err(|error| format!("{address} cannot be reached: {error}"))?;
+            .map_err(|error| format!("cannot connect to {address}: {error}"))?;
         let request = format!(
             "GET {} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n",
             self.path
         );
-        let failed = |error| format!("{address} broke off: {error}");
+        let failed = |error| format!("the connection to {address} failed: {error}");
         stream.write_all(request.as_bytes()).await.map_err(failed)?;
         let mut answer = Vec::new();
         let mut bounded = stream.take(ANSWER_BYTES_MAX);
@@ -80,13 +81,13 @@ impl Page {
             return Ok(());
         }
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        Err(format!("{address} answered `{status}` {}", body.trim()))
+        Err(format!("{address} returned `{status}` {}", body.trim()))
     }
 }
 
 pub async fn run(args: &ProbeArgs, common: &Common) -> Result<(), Failure> {
     let limit = common.client_timeout();
-    let mut last = "no answer came".to_owned();
+    let mut last = "no response".to_owned();
     let asking = async {
         while let Err(refusal) = args.page.ask().await {
             last = refusal;

@@ -1,4 +1,4 @@
-//! `quorate put`: write the value of a key.
+//! `quorate put`: writes the value of a key.
 
 use std::ffi::OsString;
 
@@ -18,13 +18,13 @@ use crate::output::{Printer, Table, header, key_value, shown};
 #[command(after_help = "\
 Examples:
   quorate put greeting hello
-  quorate put greeting ''                         an empty value
-  quorate put config --value-file app.toml        byte for byte
-  tar c dir | quorate put backup -                from standard input
-  quorate put greeting hi --prev-kv               and print what was there before
+  quorate put greeting ''                     write an empty value
+  quorate put config --value-file app.toml    read the value from a file
+  tar c dir | quorate put backup -            read the value from standard input
+  quorate put greeting hi --prev-kv           also print the previous value
 
-The write is sent once. When no answer comes back the exit code is 3: the key may or may not have
-been written.")]
+The request is not retried. If no response arrives, the exit code is 3, and the key may or may \
+not have been written.")]
 pub struct PutArgs {
     /// The key.
     #[arg(value_name = "KEY")]
@@ -34,13 +34,13 @@ pub struct PutArgs {
     /// Attach the key to a lease (hexadecimal ID).
     #[arg(long, value_name = "ID", value_parser = parse_lease, conflicts_with = "ignore_lease")]
     lease: Option<i64>,
-    /// Print what the key held before.
+    /// Print the previous key and value.
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the value the key has; only its lease changes.
+    /// Keep the key's current value, and change only its lease.
     #[arg(long, conflicts_with_all = ["value", "value_file"])]
     ignore_value: bool,
-    /// Keep the lease the key has.
+    /// Keep the key's current lease.
     #[arg(long)]
     ignore_lease: bool,
 }
@@ -52,7 +52,7 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         None if args.ignore_value => Vec::new(),
         None => {
             return Err(Failure::usage(format!(
-                "key {} has no value. Add the value, `-` to read it from standard input, or \
+                "no value was given for key {}. Add a value, `-` to read standard input, or \
                  --value-file PATH.",
                 shown(&key)
             )));

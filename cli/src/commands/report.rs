@@ -1,4 +1,4 @@
-//! `quorate report`: what somebody needs who is asked for help, and nothing that is secret.
+//! `quorate report`: writes a support bundle that contains no keys, values or credentials.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -23,10 +23,11 @@ Examples:
   quorate report
   quorate report /tmp/incident.json
 
-One file of JSON with the status, the metrics and the slow requests of every member, and what their \
-operator has told them. It has names and addresses of members, and no key, value, user or password.")]
+The report is one JSON file with every member's status, metrics and slow requests, and the \
+cluster status from the operator. It contains member names and addresses. It contains no keys, \
+values, user names or passwords.")]
 pub struct ReportArgs {
-    /// The file to make; it must not exist.
+    /// The file to create. It must not exist.
     #[arg(value_name = "FILE", default_value = "quorate-report.json")]
     file: PathBuf,
 }
@@ -69,7 +70,7 @@ pub async fn run(args: &ReportArgs, common: &Common) -> Result<(), Failure> {
 pub async fn of_member(client: &Client) -> Value {
     let request = OverviewRequest { with_metrics: true };
     let call = async |channel| api::inspect(channel).overview(request).await;
-    let overview = match client.again().read("the report", call).await {
+    let overview = match client.again().read("collecting the report", call).await {
         Ok(overview) => overview,
         Err(why) => return json!({"error": why.to_string()}),
     };
@@ -107,7 +108,7 @@ pub fn write(path: &Path, mut report: Value) -> Result<(), Failure> {
     let written = std::fs::File::create_new(path).and_then(|mut it| it.write_all(text.as_bytes()));
     written.map_err(|why| {
         Failure::refused(format!(
-            "{} cannot be made: {why}. Name another file.",
+            "cannot create {}: {why}. Specify another file.",
             path.display()
         ))
     })

@@ -1,6 +1,6 @@
-//! `quorate shell`: verbs at a prompt, with completion and the arrow keys.
+//! `quorate shell`: an interactive prompt with completion and line editing.
 //!
-//! Each line is a process of its own, so Ctrl-C ends a verb and not the shell.
+//! Each line runs in a child process, so Ctrl-C interrupts the command and not the shell.
 
 use std::ffi::OsString;
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
@@ -27,10 +27,10 @@ const LINE_BYTES_MAX: usize = 128 << 10;
 #[command(after_help = format!("\
 Examples:
   quorate shell --context prod
-  printf 'put a 1\\nget a\\n' | quorate shell     stops at the first failure
+  printf 'put a 1\\nget a\\n' | quorate shell    stops at the first failure
 
-Type verbs without `quorate`. Tab completes verbs, options and keys; `help` lists the verbs; Ctrl-D \
-leaves. What you type is written to no file.
+Type commands without `quorate`. Tab completes commands, options and keys. `help` lists the \
+commands, and Ctrl-D exits. The command history is not saved to disk.
 
 {}", words::SUMMARY))]
 pub struct ShellArgs {}
@@ -38,7 +38,7 @@ pub struct ShellArgs {}
 /// This program, for the same cluster and the same user.
 pub fn again(common: &Common) -> Result<Command, Failure> {
     let program = std::env::current_exe()
-        .map_err(|why| Failure::refused(format!("the path of this program is unknown: {why}")))?;
+        .map_err(|why| Failure::refused(format!("cannot find the quorate binary: {why}")))?;
     let mut command = Command::new(program);
     command.arg0("quorate").env_remove("QUORATE_CONTEXT");
     // Not on the command line, where others could read a password.
@@ -64,9 +64,8 @@ pub fn flags(common: &Common) -> Vec<OsString> {
 }
 
 pub async fn run(common: &Common) -> Result<(), Failure> {
-    let broken = |why: &dyn std::fmt::Display| {
-        Failure::refused(format!("the terminal cannot be used: {why}"))
-    };
+    let broken =
+        |why: &dyn std::fmt::Display| Failure::refused(format!("cannot use the terminal: {why}"));
     if !std::io::stdin().is_terminal() {
         return run_script(common);
     }
@@ -153,7 +152,10 @@ fn execute(common: &Common, line: &str, is_interactive: bool) -> Result<bool, Fa
         0 => Ok(true),
         code => Err(Failure::Child(
             code,
-            format!("stopped at a `{}` that failed.", words[0].display()),
+            format!(
+                "the script stopped because `{}` failed.",
+                words[0].display()
+            ),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! `quorate snapshot`: save a backup, look into one, make a data directory of one.
+//! `quorate snapshot`: saves a snapshot, inspects it, or restores a data directory from it.
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args, Subcommand};
@@ -13,10 +13,11 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use crate::client::Client;
+use crate::client::{Client, needing_root};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
+use crate::progress;
 
 /// A sync of gigabytes would hold up that of a member on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
@@ -27,9 +28,10 @@ const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 Examples:
   quorate snapshot save backup.db
   quorate snapshot status backup.db
-  quorate snapshot restore backup.db --data-dir new && quorate node --data-dir new
+  quorate snapshot restore backup.db --data-dir new
+  quorate node --data-dir new
 
-Snapshots of etcd are read as well, with their history, leases and users.")]
+`status` and `restore` also accept etcd snapshots, including their history, leases and users.")]
 pub struct SnapshotArgs {
     #[command(subcommand)]
     command: SnapshotCommand,
@@ -37,24 +39,46 @@ pub struct SnapshotArgs {
 
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
-    /// Fetch the state of a running member. The file appears when it is whole and verified.
+    /// Save a snapshot of a running member to a file.
+    #[command(
+        after_help = "The file is written only after the checksum is verified. If authentication \
+            is enabled, the user needs the root role."
+    )]
     Save {
-        /// Where to put it; an older one is replaced.
+        /// The file to write. An existing file is replaced.
         file: PathBuf,
     },
-    /// Say what is in a snapshot. Restores it for a moment in $TMPDIR, which needs room for it.
+    /// Show the revision, hash and key count of a snapshot.
+    #[command(
+        after_help = "The snapshot is temporarily restored in $TMPDIR, which needs enough free \
+            space for it."
+    )]
     Status(Source),
-    /// Make the data directory of one member of a new cluster; run it for each, with the same file.
-    /// Prints what the file holds, before the revision is raised.
+    /// Restore the data directory of one member of a new cluster.
+    #[command(
+        after_help = "Run this command for each member, with the same snapshot. The output \
+            describes the snapshot before --bump-revision is applied."
+    )]
     Restore(RestoreArgs),
 }
 
 #[derive(Args, Debug)]
 struct Source {
-    /// A snapshot of Quorate or of etcd.
+    /// A Quorate or etcd snapshot.
     file: PathBuf,
-    /// Take a file that has no checksum: member/snap/db of a stopped etcd.
-    #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = ArgAction::Set, value_parser = BoolishValueParser::new(), value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
+    /// Accept a file without a checksum, such as member/snap/db of a stopped etcd member.
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = false,
+        default_missing_value = "true",
+        action = ArgAction::Set,
+        value_parser = BoolishValueParser::new(),
+        value_name = "BOOL",
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
     skip_hash_check: bool,
 }
 
@@ -62,7 +86,7 @@ struct Source {
 struct RestoreArgs {
     #[command(flatten)]
     source: Source,
-    /// The directory to create. The default is NAME.etcd, as for a member.
+    /// The data directory to create [default: NAME.etcd].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// The directory of the write-ahead log, if the member is started with --wal-dir.
@@ -71,21 +95,35 @@ struct RestoreArgs {
     /// The name of this member.
     #[arg(long, default_value = "default")]
     name: String,
-    /// Where the other members will reach this one.
+    /// Comma-separated peer URLs of this member.
     #[arg(long, value_name = "URLS", default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: String,
-    /// name=peer-url of every member; without it, this one is alone.
+    /// Comma-separated NAME=PEER_URL pairs of all members [default: only this member].
     #[arg(long, value_name = "LIST")]
     initial_cluster: Option<String>,
-    /// For several members: the same for all of them, and a new one for every restore.
+    /// Required for more than one member. Use the same token for all members, and a new token for
+    /// each restore.
     #[arg(long, value_name = "TEXT")]
     initial_cluster_token: Option<String>,
-    /// Raise the revision by so much and compact, so that clients that have seen later revisions
-    /// read again; 0 keeps revision and history.
-    #[arg(long, value_name = "N", default_value_t = 1_000_000_000, value_parser = clap::value_parser!(u64).range(..=BUMP_MAX))]
+    /// Increase the revision by this amount and compact the history, so that clients with later
+    /// revisions reload their state. 0 keeps the revision and the history.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1_000_000_000,
+        value_parser = clap::value_parser!(u64).range(..=BUMP_MAX)
+    )]
     bump_revision: u64,
-    /// Require that the history is compacted, which it always is after --bump-revision.
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL", hide_possible_values = true)]
+    /// Accepted for compatibility with etcdutl. --bump-revision always compacts the history.
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = BoolishValueParser::new(),
+        value_name = "BOOL",
+        hide_possible_values = true
+    )]
     mark_compacted: Option<bool>,
     /// etcdutl's tuning of bbolt, which is accepted with a warning.
     #[arg(long, hide = true)]
@@ -98,9 +136,16 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         |file: &Path, error: &dyn Error| Failure::refused(format!("{}: {error}", file.display()));
     let (source, target) = match &args.command {
         SnapshotCommand::Save { file } => {
+            let replaces = file.exists();
             let bytes = save(&Client::new(common)?, file)
                 .await
-                .map_err(|error| failed(file, &*error))?;
+                .map_err(|error| needing_root(failed(file, &*error)))?;
+            if replaces {
+                eprintln!(
+                    "quorate snapshot: replaced the existing file {}.",
+                    file.display()
+                );
+            }
             let row = vec![file.display().to_string(), size(bytes.cast_signed())];
             let json = json!({"file": row[0], "bytes": bytes});
             return printer.records(&["SAVED", "SIZE"], vec![row], &json);
@@ -112,14 +157,20 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     };
     if source.skip_hash_check {
         eprintln!(
-            "quorate snapshot: etcd's log is not read: unless it was stopped in good order, its last writes are missing."
+            "quorate snapshot: etcd's write-ahead log is not read. If etcd did not shut down \
+             cleanly, its latest writes are missing."
         );
     }
+    let spinner = progress::spinner(match target {
+        Some(_) => "Restoring the snapshot",
+        None => "Reading the snapshot",
+    });
     let summary =
         Snapshot::open(&source.file, !source.skip_hash_check).and_then(|snapshot| match target {
             Some((member, bump)) => snapshot.restore(&member, bump),
             None => snapshot.summary(),
         });
+    spinner.finish_and_clear();
     let Summary {
         revision,
         hash,
@@ -141,8 +192,8 @@ impl RestoreArgs {
             .is_some_and(|it| it != (self.bump_revision > 0))
         {
             return Err(Failure::usage(
-                "the history is compacted exactly when the revision is raised. Use \
-                 --mark-compacted with a --bump-revision above 0, or --bump-revision 0 without it.",
+                "--mark-compacted and --bump-revision conflict. Use --mark-compacted with a \
+                 --bump-revision above 0, or --bump-revision 0 without it.",
             ));
         }
         if self.initial_memory_map_size.is_some() {
@@ -173,7 +224,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     let dir = file
         .parent()
         .filter(|_| is_replaceable)
-        .ok_or("it is no ordinary file; name one")?;
+        .ok_or("not a regular file. Specify a file path.")?;
     let mut part = tempfile::NamedTempFile::with_prefix_in("saving-", dir)?;
     let open = async |channel| api::maintenance(channel).snapshot(SnapshotRequest {}).await;
     let (mut stream, _channel) = client.open("not saved", open).await?;
@@ -182,6 +233,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     // The last piece is the digest of the others. Checked as they come: reading gigabytes once
     // more would take a core from a member on the same host.
     let (mut digest, mut last, mut unsynced_bytes) = (Sha256::new(), Default::default(), 0);
+    let mut bar = None;
     loop {
         let piece = tokio::select! {
             piece = stream.message() => piece.map_err(broken)?,
@@ -189,6 +241,10 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
         };
         let Some(piece) = piece else { break };
         part.write_all(&piece.blob)?;
+        let bytes = piece.blob.len() as u64;
+        let total = bytes.saturating_add(piece.remaining_bytes);
+        bar.get_or_insert_with(|| progress::bytes("Saving", total))
+            .inc(bytes);
         unsynced_bytes += piece.blob.len();
         digest.update(std::mem::replace(&mut last, piece.blob));
         if unsynced_bytes >= UNSYNCED_BYTES_MAX {
@@ -197,7 +253,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
         }
     }
     if last != digest.finalize()[..] {
-        return Err("not saved: what has arrived does not match its checksum; try again".into());
+        return Err("not saved: the received data does not match its checksum. Try again.".into());
     }
     part.as_file().sync_all()?;
     let saved = part.persist(&file)?;

@@ -1,4 +1,4 @@
-//! `quorate status`: what each member says about itself.
+//! `quorate status`: shows the status that each endpoint reports.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::{Printer, Table, header, hex, size};
+use crate::output::{self, Printer, Table, header, hex, size};
 
 use super::{feature_level, member};
 
@@ -19,14 +19,17 @@ use super::{feature_level, member};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate status
-  quorate status --cluster                 every member, not only --endpoints
+  quorate status              show the members in --endpoints
+  quorate status --cluster    show all members
   quorate status --cluster -o json
 
-Each member answers for itself, without asking the others. The exit code is 1 when one does not
-answer.")]
+Each member reports its own state, so this command works without a quorum. The exit code is 1 if \
+an endpoint does not respond.
+
+VERSION (ETCD API on a terminal) is the etcd version that the member reports to clients. QUORATE \
+is the member's Quorate version, and LEVEL is the feature level.")]
 pub struct StatusArgs {
-    /// Ask every member of the cluster, found through --endpoints.
+    /// Show all members of the cluster, not only those in --endpoints.
     #[arg(long)]
     cluster: bool,
 }
@@ -43,6 +46,16 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
         answers.push((endpoint.clone(), report(&client, endpoint).await));
     }
     print(&Printer::new(common, Format::Table), &answers)?;
+    let known = answers
+        .iter()
+        .filter_map(|(_, it)| it.as_ref().ok()?.release.as_ref());
+    let members = known.map(|it| it.members.len()).max().unwrap_or(0);
+    if !args.cluster && answers.len() < members {
+        let shown = answers.len();
+        output::hint(&format!(
+            "Showing {shown} of {members} members. Add --cluster to show all."
+        ));
+    }
     let silent: Vec<String> = answers
         .iter()
         .filter_map(|(endpoint, answer)| {
@@ -56,7 +69,7 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::refused(format!(
-        "{} of {} members gave no status: {}. Check that they run.",
+        "{} of {} endpoints did not return a status: {}. Check that the members are running.",
         silent.len(),
         answers.len(),
         silent.join(", ")
@@ -94,10 +107,16 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
             printer.json(&Value::Array(list.collect()))
         }
         Format::Table => {
+            // Scripts know the column by its first name.
+            let version = if printer.terminal() {
+                "ETCD API"
+            } else {
+                "VERSION"
+            };
             let mut table = Table::new(&[
                 "ENDPOINT",
                 "MEMBER",
-                "VERSION",
+                version,
                 "ROLE",
                 "TERM",
                 "COMMITTED",
@@ -107,7 +126,8 @@ fn print(printer: &Printer, answers: &[(Endpoint, Result<Report, Status>)]) -> R
                 "QUORATE",
                 "LEVEL",
                 "ERRORS",
-            ]);
+            ])
+            .optional(&["COMMITTED", "APPLIED", "LEVEL", version, "TERM", "QUORATE"]);
             for (endpoint, answer) in answers {
                 let mut row = cells(endpoint, answer);
                 let errors = row.len() - 1;

@@ -1,4 +1,4 @@
-//! `quorate sync`: make a prefix equal to a directory or to another prefix, or the other way round.
+//! `quorate sync`: copies the differences between a key prefix and a directory or another prefix.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use indicatif::ProgressBar;
 use quorate_api::mvccpb::KeyValue;
 
 use super::context::is_name;
@@ -20,24 +21,25 @@ use crate::failure::Failure;
 use crate::input::{Interval, read_file};
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
+use crate::progress;
 
 /// Options of `sync`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate sync ./config :app/               files become keys
-  quorate sync :app/ ./config               keys become files
-  quorate sync staging:app/ prod:app/       between two contexts
+  quorate sync ./config :app/            copy files to keys
+  quorate sync :app/ ./config            copy keys to files
+  quorate sync staging:app/ prod:app/    copy keys between two contexts
   quorate sync ./config :app/ --delete --dry-run
 
-Only what differs is written, and what somebody changes meanwhile is not overwritten. Keys with \
-a lease are left alone; with a directory, so is every name that begins with a dot.")]
+Only the differences are written, and concurrent changes are not overwritten. Keys with a lease \
+are skipped. If one side is a directory, names that start with a dot are skipped too.")]
 pub struct SyncArgs {
     /// A directory, :PREFIX, or CONTEXT:PREFIX.
     source: OsString,
-    /// The same; it is made equal to the source.
+    /// A directory, :PREFIX, or CONTEXT:PREFIX. It is updated to match the source.
     destination: OsString,
-    /// Also delete what the source does not have, after asking.
+    /// Also delete keys or files that are not in the source, after confirmation.
     #[arg(long)]
     delete: bool,
     #[command(flatten)]
@@ -66,7 +68,7 @@ impl Place {
         let prefix = bytes[context.len() + 1..].to_vec();
         if !prefix.is_empty() && !prefix.ends_with(b"/") {
             return Err(Failure::usage(format!(
-                "the prefix {} would take in its neighbours. End it with a slash.",
+                "the prefix {} would also match longer names. End it with a slash.",
                 shown(&prefix)
             )));
         }
@@ -93,10 +95,10 @@ impl Place {
                     let hint = if path.exists() {
                         ""
                     } else {
-                        " Keys are written :PREFIX."
+                        " To specify keys, use :PREFIX."
                     };
                     Failure::usage(format!(
-                        "directory {} cannot be used: {why}.{hint} Nothing was changed.",
+                        "cannot use directory {}: {why}.{hint} Nothing was changed.",
                         path.display()
                     ))
                 })?;
@@ -126,12 +128,30 @@ fn list(
             files.insert(within, path);
         } else {
             return Err(io::Error::other(format!(
-                "{} is no plain file of this directory",
+                "{} is not a regular file inside this directory",
                 path.display()
             )));
         }
     }
     Ok(())
+}
+
+impl Entries {
+    fn len(&self) -> u64 {
+        match self {
+            Self::Keys(scan, _) => scan.count.cast_unsigned(),
+            Self::Files(files) => files.len() as u64,
+        }
+    }
+}
+
+/// Advances a progress bar for each entry that is read.
+struct Counted<'a>(Entries, &'a ProgressBar);
+
+impl Source for Counted<'_> {
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
+        Ok(self.0.next().await?.inspect(|_| self.1.inc(1)))
+    }
 }
 
 impl Source for Entries {
@@ -164,16 +184,19 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
     let has_files = match (&from, &to) {
         (Place::Directory(_), Place::Directory(_)) => {
             return Err(Failure::usage(
-                "both are directories. Write keys as :PREFIX or CONTEXT:PREFIX.",
+                "the source and the destination are both directories. To specify keys, use \
+                 :PREFIX or CONTEXT:PREFIX.",
             ));
         }
         (Place::Keys(..), Place::Keys(..)) => false,
         _ => true,
     };
     let (mut all, mut unnamed) = (Vec::new(), Vec::new());
+    let (present, wanted) = (to.entries(true).await?, from.entries(false).await?);
+    let bar = progress::keys("Comparing", present.len() + wanted.len());
     changes::compare(
-        to.entries(true).await?,
-        from.entries(false).await?,
+        Counted(present, &bar),
+        Counted(wanted, &bar),
         |mut change| {
             if has_files && !directory::is_file_name(&change.key) {
                 unnamed.push(change.key);
@@ -187,9 +210,10 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
         },
     )
     .await?;
+    bar.finish_and_clear();
     if let Some(first) = unnamed.first() {
         eprintln!(
-            "Left alone: {} that no file may be named after, such as {}.",
+            "Skipped {} that cannot be stored under a file name, such as {}.",
             counted(unnamed.len(), "key"),
             shown(first)
         );
@@ -206,8 +230,9 @@ pub async fn run(args: SyncArgs, common: &Common) -> Result<(), Failure> {
     {
         return Ok(());
     }
+    let bar = progress::keys("Syncing", all.len() as u64);
     match &to {
-        Place::Keys(client, _) => changes::apply(client, &all).await,
-        Place::Directory(folder) => directory::apply(folder, &all),
+        Place::Keys(client, _) => changes::apply(client, &all, |keys| bar.inc(keys)).await,
+        Place::Directory(folder) => directory::apply(folder, &all, |files| bar.inc(files)),
     }
 }

@@ -1,4 +1,4 @@
-//! `quorate top`: which keys are being written, and how fast.
+//! `quorate top`: shows the write rate by key prefix, measured with a watch.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,22 +28,22 @@ const NAME_WIDTH: usize = 44;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate top                           the busiest folders
-  quorate top /registry/ --depth 9      the busiest keys of a Kubernetes
+  quorate top                         show the busiest prefixes
+  quorate top /registry/ --depth 9    show the busiest Kubernetes keys
   quorate top --count 1 --interval 10s -o json
 
-It watches the keys, and so receives every value that is written. Reads are not shown.")]
+The command watches the keys, so it receives every value that is written. Reads are not shown.")]
 pub struct TopArgs {
-    /// The beginning the keys share; without one, all keys.
+    /// The key prefix. Omit it to watch all keys.
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Levels of folders to tell apart.
+    /// Number of key levels below the prefix to group by.
     #[arg(long, value_name = "N", default_value_t = 2)]
     depth: usize,
-    /// How long each picture counts.
+    /// The time between updates.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     interval: Duration,
-    /// End after so many pictures.
+    /// Exit after this many updates.
     #[arg(long, value_name = "N")]
     count: Option<u64>,
 }
@@ -86,7 +86,7 @@ pub async fn run(args: TopArgs, common: &Common) -> Result<(), Failure> {
         Ok(())
     };
     // No picture of a quiet store for one that cannot be reached.
-    client.connect("the cluster").await?;
+    client.connect("starting the watch").await?;
     tokio::select! {
         ended = counting => ended,
         ended = drawing => ended,

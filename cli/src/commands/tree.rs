@@ -1,4 +1,4 @@
-//! `quorate ls` and `quorate du`: the keys as a tree, with what each folder holds.
+//! `quorate ls` and `quorate du`: show keys as a hierarchy, with the size of each prefix.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -16,10 +16,10 @@ use crate::past::At;
 
 #[derive(Args, Debug)]
 struct Folder {
-    /// The folder, such as app/; without one, the top.
+    /// The key prefix, such as app/. Omit it to start at the top level.
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// What ends a folder.
+    /// The separator between the levels of a key.
     #[arg(long, value_name = "TEXT", default_value = "/")]
     delimiter: OsString,
     #[command(flatten)]
@@ -30,18 +30,23 @@ struct Folder {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate ls                    the top of the tree
-  quorate ls app/               what is right below app/
-  quorate ls app/ --at 10m      what was there ten minutes ago
-  quorate ls app/ -o simple     only the names
+  quorate ls                   list the top level
+  quorate ls app/              list the level below app/
+  quorate ls app/ --at 10m     list it as it was ten minutes ago
+  quorate ls app/ -o simple    print only the names
 
-It is as fast with millions of keys in a folder as with few. Sizes are what keys and values take \
-on disk, older versions not counted.")]
+The command stays fast with millions of keys under a prefix. Sizes are the disk space of keys and \
+values, excluding older versions.")]
 pub struct LsArgs {
     #[command(flatten)]
     folder: Folder,
-    /// Most entries to show.
-    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum number of entries to show.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1000,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     limit: u32,
 }
 
@@ -49,18 +54,19 @@ pub struct LsArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate du                         what takes the room
-  quorate du /registry/ --depth 1    which kind of Kubernetes object does
+  quorate du                         show the prefixes that use the most space
+  quorate du /registry/ --depth 1    show the usage by Kubernetes resource
 
-Folders are listed by size, the largest first, behind the total. Sizes are what keys and values take \
-on disk, older versions not counted. Of each folder, the first 10000 entries are looked at.")]
+The total comes first, followed by the prefixes from largest to smallest. Sizes are the disk \
+space of keys and values, excluding older versions. Only the first 10000 entries under each \
+prefix are examined.")]
 pub struct DuArgs {
     #[command(flatten)]
     folder: Folder,
-    /// Levels of folders to go into.
+    /// Number of key levels below the prefix to show.
     #[arg(long, value_name = "N", default_value_t = 2)]
     depth: u8,
-    /// Most folders to show.
+    /// Maximum number of prefixes to show.
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: usize,
 }
@@ -111,7 +117,7 @@ pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
     }
     if !page.next.is_empty() {
         eprintln!(
-            "These are the first {}; raise --limit for more.",
+            "Showing the first {}. Raise --limit to see more.",
             args.limit
         );
     }

@@ -1,4 +1,4 @@
-//! `quorate txn`: run a transaction read from standard input.
+//! `quorate txn`: runs a transaction from standard input or a file.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::input;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped, header, key_value};
-use crate::txn_script;
+use crate::txn_script::{self, Syntax};
 
 use super::get;
 
@@ -31,13 +31,16 @@ Examples:
   END
   quorate txn --file take-lock.txn
 
-The language has one statement on each line:
+Write one statement per line:
 {}
 
 {}
 
-All operations of the chosen branch happen at once or not at all. The exit code is 0 whichever branch
-ran, and 3 when no answer came back.", txn_script::SUMMARY, crate::words::SUMMARY))]
+The non-interactive syntax of `etcdctl txn` also works: comparisons such as mod(\"key\") > \"0\", \
+a blank line, the success requests, a blank line, and the failure requests.
+
+The operations of the selected branch are applied atomically. The exit code is 0 for either \
+branch, and 3 if no response arrives.", txn_script::SUMMARY, crate::words::SUMMARY))]
 pub struct TxnArgs {
     /// Read the transaction from a file instead of standard input.
     #[arg(long, value_name = "PATH")]
@@ -52,20 +55,20 @@ pub async fn run(args: &TxnArgs, common: &Common) -> Result<(), Failure> {
         .map_or("standard input".into(), |it| it.to_string_lossy());
     let request = txn_script::parse(&script).map_err(|why| {
         Failure::usage(format!(
-            "the transaction on {source} cannot be read: {why}. Nothing was sent.\n\
-             The language:\n{}",
+            "invalid transaction in {source}: {why}. Nothing was sent.\n\
+             Syntax:\n{}",
             txn_script::SUMMARY
         ))
     })?;
     let client = Client::new(common)?;
     let call = async |channel| api::kv(channel).txn(request).await;
-    let answer = client.write("the transaction", call).await?;
+    let answer = client.write("transaction", call).await?;
 
     let printer = Printer::new(common, Format::Simple);
     match printer.format() {
         Format::Json => printer.json(&document(&answer)),
         Format::Table => print_table(&printer, &answer),
-        Format::Simple => print_lines(&printer, &answer),
+        Format::Simple => print_lines(&printer, &answer, txn_script::syntax(&script)),
     }
 }
 
@@ -106,13 +109,21 @@ fn branch(answer: &TxnResponse) -> &'static str {
     if answer.succeeded { "then" } else { "else" }
 }
 
-fn print_lines(printer: &Printer, answer: &TxnResponse) -> Result<(), Failure> {
-    printer.line(branch(answer))?;
+/// A transaction in etcdctl's syntax gets etcdctl's output.
+fn print_lines(printer: &Printer, answer: &TxnResponse, syntax: Syntax) -> Result<(), Failure> {
+    printer.line(match (syntax, answer.succeeded) {
+        (Syntax::Quorate, _) => branch(answer),
+        (Syntax::Etcdctl, true) => "SUCCESS",
+        (Syntax::Etcdctl, false) => "FAILURE",
+    })?;
     for response in answer
         .responses
         .iter()
         .filter_map(|response| response.response.as_ref())
     {
+        if syntax == Syntax::Etcdctl {
+            printer.line("")?;
+        }
         match response {
             Response::ResponseRange(range) => get::print_lines(printer, &range.kvs, false)?,
             Response::ResponsePut(put) => {
@@ -123,7 +134,7 @@ fn print_lines(printer: &Printer, answer: &TxnResponse) -> Result<(), Failure> {
                 printer.line(deleted.deleted.to_string())?;
                 get::print_lines(printer, &deleted.prev_kvs, false)?;
             }
-            Response::ResponseTxn(nested) => print_lines(printer, nested)?,
+            Response::ResponseTxn(nested) => print_lines(printer, nested, syntax)?,
         }
     }
     Ok(())

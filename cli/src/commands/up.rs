@@ -1,7 +1,8 @@
-//! `quorate up`: run the cluster of a KvCluster manifest as processes on this machine.
+//! `quorate up`: runs the cluster of a KvCluster manifest as local processes.
 //!
-//! The operator crate does the work; here are the options, the signals and the picture of it. In a
-//! terminal the picture is redrawn in place, in a pipe each change is a line.
+//! The operator crate manages the processes. This module handles the options, the signals and the
+//! status display. On a terminal, the display is redrawn in place. In a pipe, each change is
+//! printed as one line.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::colours::Colours;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
-use crate::output::{Table, json_text, wrapped};
+use crate::output::{COLUMNS, Table, json_text, terminal_columns, wrapped};
 use crate::text::printable;
 
 /// Time `--once` may take when `--timeout` is not given.
@@ -31,38 +32,44 @@ const BUILT_IN_DIR: &str = ".quorate/local";
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate up                                        three members, from a built-in manifest
+  quorate up                                      start three members
   quorate up deploy/examples/kvcluster.yaml
   quorate up cluster.yaml --base-port 12379 --data-dir /tmp/demo
-  quorate up cluster.yaml --once --timeout 30s      converge, print the table, stop
+  quorate up cluster.yaml --once --timeout 30s    start, print the status, stop
 
-Edit the manifest while it runs: `replicas: 5` adds two members, one after the other. Ctrl-C stops the
-members in order and keeps their data; the next run resumes. Killed, it leaves the members running and
-the next run takes them over. Slot N listens on base + 10 N: client 2379, peer 2380, admin 2381.
+You can edit the manifest while the cluster runs. For example, `replicas: 5` adds members one at \
+a time until there are five. Ctrl-C stops the members and keeps their data, and the next run \
+resumes from it. If the command is killed, the members keep running and the next run adopts them.
 
-Exit codes: 0 done; 1 not converged within --timeout, or another process uses the directory; 2 the
-manifest cannot be used; 4 the directory belongs to another cluster or is damaged.")]
+The member with ordinal N uses the client port BASE + 10 * N, where BASE is --base-port. The next \
+two ports are its peer and admin ports. In the status, * marks the leader.
+
+Exit codes:
+  0  Success.
+  1  --timeout expired, or another process is using the data directory.
+  2  The manifest is invalid.
+  4  The data directory is damaged or belongs to another cluster.")]
 pub struct UpArgs {
     /// The KvCluster manifest (YAML). Without it, the file kvcluster.yaml in the data directory is
     /// used. That file is created with three members if it does not exist.
     #[arg(value_name = "MANIFEST")]
     manifest: Option<PathBuf>,
-    /// Where data, logs and state are kept [default: .quorate/NAME].
+    /// The directory for data, logs and state [default: .quorate/NAME].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Client port of slot 0 [default: 2379, or what the directory has].
+    /// The client port of the first member [default: 2379, or the port of the previous run].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     base_port: Option<u16>,
-    /// Converge, print the table, stop the members; fails when --timeout (default 2m) passes first.
+    /// Wait until the cluster is ready, print its status and stop it. Fails after --timeout
+    /// (default 2m).
     #[arg(long)]
     once: bool,
 }
 
 pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
     let until = until(args, common)?;
-    let executable = std::env::current_exe().map_err(|error| {
-        Failure::refused(format!("the path of this program is unknown: {error}"))
-    })?;
+    let executable = std::env::current_exe()
+        .map_err(|error| Failure::refused(format!("cannot find the quorate binary: {error}")))?;
     let (manifest, data_dir) = match &args.manifest {
         Some(manifest) => (manifest.clone(), args.data_dir.clone()),
         None => {
@@ -92,7 +99,7 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
         Ended::Converged | Ended::Stopped => Ok(()),
         Ended::TimedOut { waiting_for } => Err(Failure::refused(format!(
             "the cluster was not ready in time; waiting for: {}.\n\
-             The members were stopped and their data kept. Their logs are {}/slot-N/log.",
+             The members were stopped and their data was kept. Their logs are in {}/slot-N/log.",
             waiting_for.trim_end_matches('.'),
             local.dir().display()
         ))),
@@ -103,7 +110,7 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
 fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
     if !args.once && common.timeout.is_some() {
         return Err(Failure::usage(
-            "--timeout bounds how long --once may take to converge. Add --once, or leave it out.",
+            "--timeout applies only with --once. Add --once, or omit --timeout.",
         ));
     }
     let limit = args.once.then(|| common.timeout.unwrap_or(ONCE_TIMEOUT));
@@ -115,7 +122,7 @@ fn until(args: &UpArgs, common: &Common) -> Result<Until, Failure> {
 
 /// Ends with the first of the signals that mean "stop".
 pub fn stop_signals() -> Result<impl Future<Output = ()>, Failure> {
-    let wrong = |error| Failure::refused(format!("signals cannot be received: {error}"));
+    let wrong = |error| Failure::refused(format!("cannot install signal handlers: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(wrong)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(wrong)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(wrong)?;
@@ -199,7 +206,7 @@ impl Screen {
         match (self.format, self.once) {
             (Format::Json, _) => say(&json_text(&picture.json())),
             // The live table stands on the screen already.
-            (_, true) if !self.live => say(picture.table(self.colours).trim_end()),
+            (_, true) if !self.live => say(picture.table(self.colours, None).trim_end()),
             _ => {}
         }
         if self.format != Format::Json {
@@ -216,7 +223,7 @@ impl Screen {
     /// Draws the picture in the place of the one before, in one write: a terminal that shows half
     /// of it flickers.
     fn draw(&mut self, picture: &Picture) {
-        let text = picture.table(self.colours);
+        let text = picture.table(self.colours, Some(terminal_columns()));
         let (width, height) = terminal::size().unwrap_or((80, 24));
         let mut frame = Vec::new();
         if self.drawn > 0 {
@@ -343,7 +350,8 @@ impl Picture {
         })
     }
 
-    fn table(&self, colours: Colours) -> String {
+    /// `columns` is the width of the terminal. The layout for a pipe is fixed, for scripts.
+    fn table(&self, colours: Colours, columns: Option<usize>) -> String {
         let status = &self.status;
         let phase = status.phase.as_deref().unwrap_or("Pending");
         let painted = if self.converged {
@@ -367,12 +375,27 @@ impl Picture {
         } else {
             &self.doing
         };
-        text.push_str(&format!("now: {doing}\n"));
+        let fit = |line: String| {
+            if columns.is_some() {
+                wrapped(&line)
+            } else {
+                line
+            }
+        };
+        text.push_str(&(fit(format!("now: {doing}")) + "\n"));
         for problem in &self.problems {
-            text.push_str(&format!("{} {problem}\n", colours.red("problem:")));
+            let line = fit(format!("problem: {problem}"));
+            text.push_str(&(line.replacen("problem:", &colours.red("problem:"), 1) + "\n"));
         }
         text.push('\n');
-        text.push_str(&self.members().to_string());
+        text.push_str(&match columns {
+            // Blocks would be too tall to redraw, so a narrower terminal wraps or cuts the rows.
+            Some(columns) => self.members("ORDINAL").fitted(columns.max(COLUMNS)),
+            None => self.members("SLOT").to_string(),
+        });
+        if columns.is_some() && status.leader.is_some() {
+            text.push_str("* leader\n");
+        }
         let mut ready = status.members.iter().filter(|member| member.ready);
         if let Some(endpoint) = ready.find_map(|member| member.endpoint.as_ref()) {
             text.push_str(&format!("console: http://{endpoint}/console/\n"));
@@ -384,10 +407,11 @@ impl Picture {
         text
     }
 
-    fn members(&self) -> Table {
-        let mut table = Table::new(&[
-            "SLOT", "MEMBER", "ROLE", "STATE", "READY", "ENDPOINT", "LAG",
-        ]);
+    fn members(&self, ordinal: &str) -> Table {
+        let heading = [
+            ordinal, "MEMBER", "ROLE", "STATE", "READY", "ENDPOINT", "LAG",
+        ];
+        let mut table = Table::new(&heading).optional(&["LAG", "MEMBER"]);
         for member in &self.status.members {
             let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
             table.row(vec![
@@ -483,6 +507,22 @@ fn say(line: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_terminal_gets_whole_words_and_a_pipe_gets_whole_lines() {
+        let picture = Picture {
+            name: "demo".to_owned(),
+            status: KvClusterStatus::default(),
+            doing: "waiting ".repeat(15),
+            problems: Vec::new(),
+            converged: false,
+        };
+        let shown = picture.table(Colours::of_stdout(), Some(80));
+        assert!(shown.lines().all(|line| letters(line) <= 80), "{shown}");
+        assert_eq!(shown.matches("waiting").count(), 15);
+        let piped = picture.table(Colours::of_stdout(), None);
+        assert!(piped.contains(&picture.doing) && piped.contains("SLOT"));
+    }
 
     #[test]
     fn a_cut_line_keeps_its_colour_codes() {

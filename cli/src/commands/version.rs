@@ -1,4 +1,4 @@
-//! `quorate version`: which Quorate this is, and which API it speaks.
+//! `quorate version`: prints the Quorate version and the supported etcd API version.
 
 use serde_json::json;
 

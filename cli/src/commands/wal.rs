@@ -1,7 +1,6 @@
-//! `quorate wal`: look into the write-ahead log of a stopped member.
+//! `quorate wal`: inspects the write-ahead log of a stopped member.
 //!
-//! Only the options live here: `main` hands the directory to the storage engine and prints what it
-//! says.
+//! This module only declares the options. `launch::wal` runs the command.
 
 use std::path::PathBuf;
 
@@ -13,7 +12,7 @@ use clap::{Args, Subcommand};
     arg_required_else_help = true,
     after_help = "\
 Example:
-  quorate wal inspect .quorate/demo/slot-0/data"
+  quorate wal inspect .quorate/demo/slot-0/volume/data"
 )]
 pub struct WalArgs {
     /// What to do.
@@ -24,12 +23,12 @@ pub struct WalArgs {
 /// The verbs of `wal`.
 #[derive(Debug, Subcommand)]
 pub enum WalCommand {
-    /// Print what is in the log, and whether a member would start from it. Changes nothing.
+    /// Summarize the log and check that a member can start from it.
     #[command(after_help = "\
 Example:
-  quorate wal inspect .quorate/demo/slot-0/data
+  quorate wal inspect .quorate/demo/slot-0/volume/data
 
-The exit code is 4 when a member would refuse to start from the directory.")]
+The directory is not modified. The exit code is 4 if a member cannot start from it.")]
     Inspect {
         /// The data directory of the member.
         #[arg(value_name = "DIR")]

@@ -1,4 +1,4 @@
-//! `quorate watch`: print changes as they happen, and go on at another member without a gap.
+//! `quorate watch`: prints changes as they happen, and resumes on another member after a failure.
 
 use clap::Args;
 use quorate_api::client as api;
@@ -26,25 +26,31 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[command(after_help = "\
 Examples:
   quorate watch greeting
-  quorate watch app/ --prefix --rev 1 -o json     the whole history, then what comes
-  quorate watch app/ --prefix --diff              what each change does
-  quorate watch job/done --count 1                wait for one change
+  quorate watch app/ --prefix --rev 1 -o json    start with the history
+  quorate watch app/ --prefix --diff             print each change as a diff
+  quorate watch job/done --count 1               wait for one change
 
-When its member goes away, or is silent for 15 s, it goes on at another, without a gap or a
-repetition. It gives up when none answers within --timeout.")]
+If the member fails or is unresponsive for 15 seconds, the watch resumes on another endpoint \
+without missing or repeating events. The command fails if no endpoint responds within --timeout.")]
 pub struct WatchArgs {
     #[command(flatten)]
     range: KeyRange,
-    /// Begin at this revision instead of now.
-    #[arg(long, value_name = "REVISION", value_parser = parse_count, default_value_t = 0, hide_default_value = true)]
+    /// Start at this revision instead of the current one.
+    #[arg(
+        long,
+        value_name = "REVISION",
+        value_parser = parse_count,
+        default_value_t = 0,
+        hide_default_value = true
+    )]
     rev: i64,
-    /// Also print what each key was before.
+    /// Also print the previous key and value.
     #[arg(long)]
     prev_kv: bool,
     /// Print each change as a diff.
     #[arg(long, conflicts_with = "prev_kv")]
     diff: bool,
-    /// End after so many changes.
+    /// Exit after this many events.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
@@ -116,8 +122,9 @@ pub async fn follow(
         while let Ok(Some(response)) = stream.message().await {
             if let first @ 1.. = response.compact_revision {
                 return Err(Failure::refused(format!(
-                    "{what}: the history is compacted and begins at revision {first}.\n\
-                     Read the keys again, and watch from the revision of that answer."
+                    "{what}: the requested revision has been compacted. The history starts at \
+                     revision {first}.\n\
+                     Read the keys again, and watch from the revision in that response."
                 )));
             } else if response.canceled {
                 let reason = response

@@ -1,5 +1,7 @@
-//! Data directories that are damaged, incomplete, foreign or of somebody else: refused with the
-//! file, the reason and the remedy, and left as they are; or served, when nothing is lost.
+//! Data directories that are damaged, incomplete or from another cluster or member.
+//!
+//! If no data is lost, the member starts. Otherwise it reports the file, the reason and the remedy,
+//! and leaves the directory unchanged.
 
 use super::member::Member;
 use crate::process::harness::copy;
@@ -52,7 +54,7 @@ fn in_its_place(dir: &Path, file: &str) {
 }
 
 /// A single voter has nobody to repair its log from.
-const HALTS: &[&str] = &["only voter", "00000001.wal", "left as it is", "backup"];
+const HALTS: &[&str] = &["only voter", "00000001.wal", "was not changed", "backup"];
 const MISPLACED: &str = "in place of";
 
 const CASES: &[(&str, Harm, Fate)] = &[

@@ -1,5 +1,5 @@
-//! Bytes on the peer port that no member sends: the connection ends, the log says why, and the
-//! member goes on.
+//! Invalid frames on the peer port. The member closes the connection, logs the reason and keeps
+//! serving.
 
 use super::member::Member;
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
@@ -64,42 +64,42 @@ fn strange_bytes_on_the_peer_port_close_their_connection_and_say_why() {
     let member = Member::with_a_key();
     let good = FakePeer::start(Answer::Welcome).hello(member.client_port(), Purpose::Messages);
     let before_hello: Vec<(&str, Vec<u8>, &str)> = vec![
-        ("zeros", vec![0; 64], "claims 0 bytes"),
+        ("zeros", vec![0; 64], "length of 0 bytes"),
         (
             "text",
             b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
-            "is this a Quorate peer?",
+            "invalid frame length",
         ),
         (
             "TLS",
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\x00".to_vec(),
-            "is this a Quorate peer?",
+            "invalid frame length",
         ),
-        ("all ones", vec![0xff; 64], "is this a Quorate peer?"),
+        ("all ones", vec![0xff; 64], "invalid frame length"),
         (
             "one byte too long",
             [&len_bytes(FRAME_BYTES_MAX + 1)[..], &[0; 60]].concat(),
-            "is this a Quorate peer?",
+            "invalid frame length",
         ),
         (
             "a length of a frame, before it is said who sends it",
             [&len_bytes(FRAME_BYTES_MAX)[..], &[0; 60]].concat(),
-            "is this a Quorate peer?",
+            "invalid frame length",
         ),
         (
             "a length that nothing follows",
             [&len_bytes(100)[..], &[0; 60]].concat(),
-            "closed by the peer within a frame",
+            "closed by the peer in the middle of a frame",
         ),
         (
             "half a header",
             vec![9, 0, 0],
-            "closed by the peer within a frame",
+            "closed by the peer in the middle of a frame",
         ),
         (
             "a cut hello",
             encoded(&good)[..30].to_vec(),
-            "closed by the peer within a frame",
+            "closed by the peer in the middle of a frame",
         ),
         (
             "a damaged length",
@@ -109,17 +109,17 @@ fn strange_bytes_on_the_peer_port_close_their_connection_and_say_why() {
         (
             "a damaged checksum",
             damaged(encoded(&good), 5),
-            "a frame is damaged",
+            "frame checksum mismatch",
         ),
         (
             "a damaged kind",
             damaged(encoded(&good), 8),
-            "a frame is damaged",
+            "frame checksum mismatch",
         ),
         (
             "a damaged body",
             damaged(encoded(&good), 40),
-            "a frame is damaged",
+            "frame checksum mismatch",
         ),
         ("no hello first", framed(RAFT, b"x"), "first frame"),
         ("another magic", framed(1, &[b'x'; 80]), "malformed message"),
@@ -228,7 +228,7 @@ fn callers_who_are_not_who_they_should_be_are_refused_with_the_reason() {
     assert!(
         member
             .log()
-            .contains("remove that member and add a new one")
+            .contains("Remove that member and add a new one")
     );
 }
 

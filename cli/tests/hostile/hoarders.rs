@@ -1,5 +1,5 @@
-//! Clients that hold on to connections and answers: the member keeps its
-//! descriptors and its memory, and serves others.
+//! Clients that keep connections open or do not read responses. The member must not run out of file
+//! descriptors or memory, and must keep serving other clients.
 
 use super::member::Member;
 use crate::process::harness::http;

@@ -1,4 +1,4 @@
-//! One member as a real process, with a key that must outlive whatever is done to it.
+//! One member in a real process, with a key that must stay readable throughout the test.
 
 use crate::process::harness::{
     free_ports, http, spawn_node, spawn_node_with_descriptors, wait_for,

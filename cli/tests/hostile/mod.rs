@@ -1,5 +1,5 @@
-//! Malformed input against the real binary: every piece is told what is wrong with it and what to
-//! do, nothing panics, and a key written before is readable after.
+//! Malformed input against the real binary. Each error names the cause and the remedy, nothing
+//! panics, and existing data stays readable.
 
 mod bursts;
 mod directories;

@@ -1,5 +1,5 @@
-//! A peer that is no member's process: it listens where members expect a member, answers as it is
-//! told, and calls whom it likes under any name.
+//! A fake peer. It listens on a member's address, sends scripted responses, and connects to members
+//! under any identity.
 
 use crate::process::harness::{json, wait_for};
 use quorate_api::etcdserverpb::{

@@ -1,4 +1,4 @@
-//! Bytes on the client port that are no request, and requests that ask for the impossible.
+//! Malformed bytes and impossible requests on the client port.
 
 use super::member::Member;
 use std::io::{Read as _, Write as _};
@@ -104,6 +104,7 @@ fn http_mistakes_are_told_what_and_what_to_do() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one flat table of cases")]
 fn bytes_that_are_no_request_end_their_connection_only() {
     let member = Member::with_a_key();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -114,33 +115,98 @@ fn bytes_that_are_no_request_end_their_connection_only() {
         ("zeros", vec![0; 1000]),
         ("ones", vec![0xff; 100_000]),
         ("a line without end", vec![b'a'; 300_000]),
-        ("a header without end", [&b"GET / HTTP/1.1\r\nX: "[..], &[b'a'; 300_000]].concat()),
+        (
+            "a header without end",
+            [&b"GET / HTTP/1.1\r\nX: "[..], &[b'a'; 300_000]].concat(),
+        ),
         ("too many headers", {
             let mut bytes = b"GET / HTTP/1.1\r\n".to_vec();
             (0..5000).for_each(|n| bytes.extend_from_slice(format!("x{n}: y\r\n").as_bytes()));
             [bytes, b"\r\n".to_vec()].concat()
         }),
-        ("two lengths", b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxx".to_vec()),
-        ("a negative length", b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n".to_vec()),
-        ("a body that ends early", b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: 500\r\n\r\n{\"value\":\"lost\"}".to_vec()),
-        ("a broken chunk", b"PUT /key/before HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n{}\r\n".to_vec()),
+        (
+            "two lengths",
+            b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: \
+            1\r\nContent-Length: 2\r\n\r\nxx"
+                .to_vec(),
+        ),
+        (
+            "a negative length",
+            b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: \
+            -1\r\n\r\n"
+                .to_vec(),
+        ),
+        (
+            "a body that ends early",
+            b"PUT /key/before HTTP/1.1\r\nHost: x\r\nContent-Length: \
+            500\r\n\r\n{\"value\":\"lost\"}"
+                .to_vec(),
+        ),
+        (
+            "a broken chunk",
+            b"PUT /key/before HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: \
+            chunked\r\n\r\nzz\r\n{}\r\n"
+                .to_vec(),
+        ),
         ("HTTP/9", b"GET / HTTP/9.9\r\nHost: x\r\n\r\n".to_vec()),
         ("a preface alone", preface.to_vec()),
         ("a preface cut", preface[..20].to_vec()),
-        ("no settings first", [&preface[..], b"\0\0\x08\x06\0\0\0\0\0AAAAAAAA"].concat()),
-        ("a frame beyond the size", http2(b"\xff\xff\xff\x00\x01\0\0\0\x01")),
-        ("data without a call", http2(b"\0\0\x04\x00\x01\0\0\0\x01abcd")),
+        (
+            "no settings first",
+            [&preface[..], b"\0\0\x08\x06\0\0\0\0\0AAAAAAAA"].concat(),
+        ),
+        (
+            "a frame beyond the size",
+            http2(b"\xff\xff\xff\x00\x01\0\0\0\x01"),
+        ),
+        (
+            "data without a call",
+            http2(b"\0\0\x04\x00\x01\0\0\0\x01abcd"),
+        ),
         ("data on stream 0", http2(b"\0\0\x04\x00\x01\0\0\0\0abcd")),
-        ("headers that do not decode", http2(b"\0\0\x04\x01\x05\0\0\0\x01\xff\xff\xff\xff")),
-        ("headers without a method", http2(b"\0\0\0\x01\x05\0\0\0\x01")),
+        (
+            "headers that do not decode",
+            http2(b"\0\0\x04\x01\x05\0\0\0\x01\xff\xff\xff\xff"),
+        ),
+        (
+            "headers without a method",
+            http2(b"\0\0\0\x01\x05\0\0\0\x01"),
+        ),
         ("an even stream", http2(b"\0\0\0\x01\x05\0\0\0\x02")),
-        ("a window of nothing", http2(b"\0\0\x04\x08\0\0\0\0\0\0\0\0\0")),
-        ("a window beyond all", http2(b"\0\0\x04\x08\0\0\0\0\0\x7f\xff\xff\xff")),
-        ("settings of five bytes", http2(b"\0\0\x05\x04\0\0\0\0\0abcde")),
-        ("a push from a client", http2(b"\0\0\x04\x05\x04\0\0\0\x01\0\0\0\x02")),
-        ("an unknown kind", http2(&[&b"\0\0\x04\xee\0\0\0\0\0abcd"[..], b"\0\0\x01\x06\0\0\0\0\0A"].concat())),
-        ("a continuation of nothing", http2(b"\0\0\0\x09\x04\0\0\0\x01")),
-        ("a thousand resets", http2(&b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\0".repeat(1000))),
+        (
+            "a window of nothing",
+            http2(b"\0\0\x04\x08\0\0\0\0\0\0\0\0\0"),
+        ),
+        (
+            "a window beyond all",
+            http2(b"\0\0\x04\x08\0\0\0\0\0\x7f\xff\xff\xff"),
+        ),
+        (
+            "settings of five bytes",
+            http2(b"\0\0\x05\x04\0\0\0\0\0abcde"),
+        ),
+        (
+            "a push from a client",
+            http2(b"\0\0\x04\x05\x04\0\0\0\x01\0\0\0\x02"),
+        ),
+        (
+            "an unknown kind",
+            http2(
+                &[
+                    &b"\0\0\x04\xee\0\0\0\0\0abcd"[..],
+                    b"\0\0\x01\x06\0\0\0\0\0A",
+                ]
+                .concat(),
+            ),
+        ),
+        (
+            "a continuation of nothing",
+            http2(b"\0\0\0\x09\x04\0\0\0\x01"),
+        ),
+        (
+            "a thousand resets",
+            http2(&b"\0\0\x04\x03\0\0\0\0\x01\0\0\0\0".repeat(1000)),
+        ),
     ];
     for (case, bytes) in cases {
         let said = tell(&member, &bytes, true);

@@ -1,5 +1,7 @@
-//! Somebody without a certificate, where peers speak without TLS: whatever it says, and even added
-//! as a member, it costs a cluster of three no member and no quorum, also after a restart of each.
+//! An unauthenticated peer in a cluster without peer TLS.
+//!
+//! Its messages must not cost a three-member cluster a member or its quorum. This also holds if it
+//! is added as a member, and after each member restarts.
 
 use super::peer::{Answer, FakePeer, RAFT, call, framed};
 use crate::process::harness::{Cluster, http, json, wait_for};

@@ -1,4 +1,4 @@
-//! The verbs for people: the tree, the past, files, contexts, the prompt.
+//! The interactive commands: browsing keys and history, files, contexts, the shell and benchmarks.
 
 use super::harness::{Cluster, wait_for};
 use super::shell::{output, run, spawn};
@@ -32,10 +32,7 @@ fn the_tree_and_the_past_of_a_key_are_shown_and_can_be_returned_to() {
                 "quorate ls -o simple; quorate ls app/ -o simple --at 2",
                 "app/ top app/conf",
             ),
-            (
-                "quorate ls app/ --limit 1",
-                "app/conf These are the first 1",
-            ),
+            ("quorate ls app/ --limit 1", "app/conf Showing the first 1"),
             (
                 "quorate du -o simple | cut -f2,3",
                 "3 (all) 2 app/ 1 app/db/",
@@ -72,12 +69,12 @@ fn the_tree_and_the_past_of_a_key_are_shown_and_can_be_returned_to() {
             ),
             (
                 "quorate revert app/ --prefix --to 2 --yes",
-                "delete app/db/url Left alone: 1 key with a lease",
+                "delete app/db/url Skipped 1 key with a lease",
             ),
             ("quorate list app/; echo end", "app/conf app/lock end"),
             (
                 "quorate compact 7; quorate history app/conf",
-                "Compacted at revision 7",
+                "compacted at revision 7",
             ),
             (
                 "quorate blame app/conf -o simple | cut -f1,4; ! quorate diff app/conf",
@@ -100,15 +97,15 @@ export VISUAL='sh ed' TMPDIR=$PWD;"#;
                 &format!("{editor} quorate put k a; quorate edit k; quorate get k"),
                 "OK OK k mine",
             ),
-            (&format!("{editor} quorate edit k"), "Not changed."),
+            (&format!("{editor} quorate edit k"), "No changes were made."),
             (
                 &format!("{editor} quorate put k a; ! RACE=1 quorate edit k"),
-                "-a +theirs quorate edit: somebody has changed",
+                "-a +theirs quorate edit: another client changed",
             ),
             ("quorate get k; cat quorate-*-k", "k theirs mine"),
             (
                 r"printf '\377' | quorate put bin -; ! quorate edit bin",
-                "is not text",
+                "is binary",
             ),
         ],
     );
@@ -123,12 +120,13 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
             (FILL, "OK"),
             (many, "1500 0 0 0 0"),
             (
-                r"printf '\377' | quorate put $(printf 'n/\376') -; quorate export n/ >all; wc -l <all",
+                r"printf '\377' | quorate put $(printf 'n/\376') -
+                  quorate export n/ >all; wc -l <all",
                 "1502",
             ),
             (
                 "quorate del n/ --prefix; head -n 9 all | quorate import || quorate ls",
-                "announces 1501 keys and has 8",
+                "announces 1501 keys, but it has 8",
             ),
             (
                 "quorate import all -o simple; quorate export n/ | tail -n 1",
@@ -136,7 +134,7 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
             ),
             (
                 "quorate put n/1 x; ! quorate import all",
-                "0 0 1500 1 0 quorate import: not imported",
+                "0 0 1500 1 0 quorate import: skipped 1 key",
             ),
             (
                 "quorate import all --overwrite -o simple; quorate get n/1",
@@ -144,15 +142,17 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
             ),
             (
                 "quorate put app/../escape x; quorate sync :app/ out; ! ls escape",
-                "Left alone: 1 key that no file",
+                "Skipped 1 key that cannot",
             ),
             (
                 "cat out/db/url; rm out/conf; echo new >out/new; quorate sync out :app/; echo .",
-                "uLeft alone: 1 key that no file may be named after, such as \"../escape\". create app/new .",
+                "uSkipped 1 key that cannot be stored under a file name, such as \"../escape\". \
+                 create app/new .",
             ),
             (
-                "mkdir in; echo x >in/a; ln -s a in/b; quorate sync in :in/; ln -s ../all in/c; ! quorate sync in :in/",
-                "in/c is no plain file of this directory",
+                "mkdir in; echo x >in/a; ln -s a in/b; quorate sync in :in/; ln -s ../all in/c; ! \
+                 quorate sync in :in/",
+                "in/c is not a regular file inside this directory",
             ),
             (
                 "quorate sync out :app/ --delete -y; quorate list app/",
@@ -160,10 +160,11 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
             ),
             (
                 "ln -s / out/link; ! quorate sync :app/ out",
-                "out/link is no plain file",
+                "out/link is not a regular file",
             ),
             (
-                "quorate context add other; quorate sync :app/db/ other:copy/; quorate get copy/url",
+                "quorate context add other; quorate sync :app/db/ other:copy/; quorate get \
+                 copy/url",
                 "copy/url u",
             ),
         ],
@@ -173,7 +174,8 @@ fn keys_travel_through_files_and_no_name_leads_out_of_a_directory() {
 #[test]
 fn contexts_the_prompt_and_completion_reach_the_cluster() {
     let tab = r#"PATH=$(dirname $0):$PATH bash -c 'source <(quorate completion bash)
-        COMP_LINE="quorate --timeout 30 get app/" COMP_POINT=29; _quorate quorate app/; echo ${COMPREPLY[@]} .'"#;
+        COMP_LINE="quorate --timeout 30 get app/" COMP_POINT=29
+        _quorate quorate app/; echo ${COMPREPLY[@]} .'"#;
     check(
         &Cluster::start(),
         &[
@@ -188,19 +190,21 @@ fn contexts_the_prompt_and_completion_reach_the_cluster() {
             ),
             (
                 "! quorate context add secret --user a:b",
-                "keeps no password",
+                "cannot store a password",
             ),
             (
                 "! quorate get top --context here --endpoints a:1",
-                "Leave out one",
+                "Omit one of them",
             ),
             (
-                r#"printf 'put "a b" 1\nget "a b"\nnope\nput never 1\n' | quorate shell || echo $?"#,
+                r#"printf 'put "a b" 1\nget "a b"\nnope\nput never 1\n' |
+                   quorate shell || echo $?"#,
                 "OK a b 1 error",
             ),
             ("quorate get never --count-only", "0"),
             (
-                r#"quorate put 'app/$(rm x)' 1; "$0" __complete 'quorate --timeout 30 get app/'; echo ."#,
+                r#"quorate put 'app/$(rm x)' 1
+                   "$0" __complete 'quorate --timeout 30 get app/'; echo ."#,
                 "OK app/conf app/db/ .",
             ),
             (tab, "app/conf app/db/ ."),
@@ -227,17 +231,18 @@ fn a_report_has_every_member_and_no_key_and_benchmarks_leave_nothing() {
                 "3 members answered",
             ),
             (
-                "! grep hunter2 quorate-report.json; grep -c etcd_server_has_leader quorate-report.json",
+                "! grep hunter2 quorate-report.json; grep -c etcd_server_has_leader \
+                 quorate-report.json",
                 "3",
             ),
-            ("! quorate report", "Name another file"),
+            ("! quorate report", "Specify another file"),
             // How fast this machine is does not matter here.
             (
                 "quorate bench cluster --duration 100ms || true; quorate list; echo .",
                 "put by 64, rate",
             ),
             ("quorate ls -o simple | wc -l", "1"),
-            ("! quorate bench disk /dev/shm", "lies in memory"),
+            ("! quorate bench disk /dev/shm", "is in memory"),
             (
                 "quorate bench disk $(dirname $0) --duration 100ms || true",
                 "sync, p99",
@@ -249,7 +254,7 @@ fn a_report_has_every_member_and_no_key_and_benchmarks_leave_nothing() {
         r#"exec "$0" bench network --listen 127.0.0.1:0 2>listens"#,
     );
     let said = || std::fs::read_to_string(cluster.dir.path().join("listens")).unwrap_or_default();
-    wait_for("the listener", || said().contains("until"));
+    wait_for("the listener", || said().contains("Ctrl-C"));
     let measured = run(
         &cluster,
         "quorate bench network $(cut -d' ' -f3 listens) --duration 100ms || true",

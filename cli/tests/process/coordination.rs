@@ -1,4 +1,4 @@
-//! `watch`, `lease`, `lock` and the verbs of auth, on three members.
+//! The `watch`, `lease`, `lock` and authentication commands on a three-member cluster.
 
 use super::harness::{Cluster, http, wait_for};
 use super::shell::{output, spawn};
@@ -76,11 +76,12 @@ fn a_watch_and_a_waiter_leave_a_frozen_member_which_takes_nothing_back_when_it_w
 fn a_lock_ends_with_its_command_with_its_key_or_with_the_time_to_wait() {
     let script = r#"
         quorate lock l -- sh -c 'exit 7' 2>/dev/null || echo $?
-        quorate lock l -- sh -c '"$0" del $QUORATE_LOCK_KEY; exec sleep 600' "$0" 2>&1 | grep -o 'turn is over'
-        quorate lock l -- "$0" lock l --timeout 3s 2>&1 | grep -o 'did not come'"#;
+        quorate lock l -- sh -c '"$0" del $QUORATE_LOCK_KEY; exec sleep 600' "$0" 2>&1 |
+            grep -o 'no longer the holder'
+        quorate lock l -- "$0" lock l --timeout 3s 2>&1 | grep -o 'not acquired'"#;
     assert_eq!(
         output(spawn(&Cluster::start(), script)),
-        "7 turn is over did not come "
+        "7 no longer the holder not acquired "
     );
 }
 
@@ -92,13 +93,15 @@ fn a_user_may_do_what_the_roles_allow() {
           quorate user grant-role root root; quorate user grant-role ada app; quorate auth enable
         } >/dev/null
         quorate auth status
-        quorate put app/a 1 2>&1 | grep -o 'Auth is on'
+        quorate put app/a 1 2>&1 | grep -o 'Authentication is enabled'
         export QUORATE_USER=ada QUORATE_PASSWORD=other
         quorate put app/a 1; quorate user get ada; quorate history app/a | grep -o ada
         quorate watch b 2>&1 | grep -o 'permission denied'
+        quorate snapshot save backup.db 2>&1 | grep -o 'needs the root role'
         quorate --user root:secret user list";
     assert_eq!(
         output(spawn(&Cluster::start(), script)),
-        "enabled Auth is on OK app ada permission denied ada root "
+        "enabled Authentication is enabled OK app ada permission denied \
+         needs the root role ada root "
     );
 }

@@ -1,4 +1,4 @@
-//! Data directories that are wiped, swapped, rolled back or in use: never a vote from them.
+//! A member must never vote from a data directory that is wiped, swapped, rolled back or in use.
 
 use super::harness::{Cluster, copy, free_ports, http, spawn_node, wait_for};
 use super::writers::{Writers, judge};
@@ -61,7 +61,7 @@ fn an_old_copy_of_a_directory_never_votes_again() {
     cluster.spawn(2);
     wait_for("the old copy to be refused", || {
         let log = cluster.log(2);
-        log.contains("this data directory is refused")
+        log.contains("this data directory is stale")
     });
     // The two others are a quorum without it; it alone with one of them must not become one.
     let before = writers.acknowledged();
@@ -88,7 +88,7 @@ fn a_wiped_directory_does_not_rejoin_under_its_old_name() {
     cluster.spawn(2);
     wait_for("the wiped member to be refused", || {
         let log = cluster.log(2);
-        log.contains("this data directory is refused")
+        log.contains("this data directory is stale")
     });
     cluster.kill(1);
     wait_for("m0 alone to be without a quorum", || {
@@ -155,7 +155,7 @@ fn a_removed_member_stays_out_when_it_comes_back_with_its_old_data() {
     );
     cluster.spawn(2);
     assert_eq!(cluster.wait_exit(2), Some(0));
-    assert!(cluster.log(2).contains("stays out"));
+    assert!(cluster.log(2).contains("no longer participates"));
     // Also when it starts once more, and stays for whoever may give it another identity.
     cluster.spawn_with(2, &["--listen-admin=127.0.0.1:0".to_owned()]);
     let gone = cluster.port(2);

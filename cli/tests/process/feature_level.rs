@@ -1,4 +1,4 @@
-//! The feature level of real processes: when it rises, and what is rejected afterwards.
+//! When the feature level of a running cluster rises, and which requests are then rejected.
 
 use super::harness::wait_for;
 use crate::guard;
@@ -45,7 +45,7 @@ fn the_level_rises_on_request_once_no_member_holds_it_back() {
     wait_for("the member that holds the level back to be named", || {
         let rejected = run(&cluster, 0, "feature-level raise");
         assert_eq!(rejected.status.code(), Some(1), "{rejected:?}");
-        String::from_utf8_lossy(&rejected.stderr).contains("has --max-feature-level")
+        String::from_utf8_lossy(&rejected.stderr).contains("with --max-feature-level")
     });
 
     restart(&mut cluster, 2, "--max-feature-level=2");

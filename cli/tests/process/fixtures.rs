@@ -166,7 +166,8 @@ fn snapshot_restores_in_full(format: u32) {
         format!("http://127.0.0.1:{}", port + 1),
     );
     let identity = format!(
-        "--name=new --data-dir={} --initial-advertise-peer-urls={peer} --initial-cluster=new={peer}",
+        "--name=new --data-dir={} --initial-advertise-peer-urls={peer} \
+         --initial-cluster=new={peer}",
         fixture.dir.path().join("restored").display()
     );
     fixture.json(
@@ -174,7 +175,8 @@ fn snapshot_restores_in_full(format: u32) {
         &format!("snapshot restore snapshot.db --bump-revision=0 {identity}"),
     );
     let flags = format!(
-        "{identity} --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer}"
+        "{identity} --listen-client-urls={client} --advertise-client-urls={client} \
+         --listen-peer-urls={peer}"
     );
     let flags: Vec<String> = flags.split(' ').map(str::to_owned).collect();
     let node = spawn_node(&flags, &fixture.dir.path().join("log"));

@@ -1,4 +1,4 @@
-//! Flags of etcd that only a running process can show to work.
+//! etcd flags whose effect can be tested only in a running process.
 
 use super::harness::{Cluster, http};
 use super::shell::run;

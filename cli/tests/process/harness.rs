@@ -1,4 +1,4 @@
-//! Members as child processes, and the little HTTP that the tests speak to them.
+//! Runs members as child processes, and provides a minimal HTTP client for tests.
 
 use quorate_support::cluster::{self, Server};
 use quorate_support::wait;

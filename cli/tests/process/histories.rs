@@ -1,5 +1,5 @@
-//! Watchers and holders of leases while members are killed and frozen: every watcher hears the same
-//! history without a gap or a repetition, and no lease ends before its time.
+//! Watches and leases while members are killed and paused. Every watcher receives the same events
+//! without gaps or duplicates, and no lease expires early.
 
 use super::harness::{Cluster, http, json, rounds, wait_for};
 use super::writers::{Writers, now};

@@ -1,4 +1,4 @@
-//! Kill -9 of each member in turn, then of all at once, under a writer on every member.
+//! Sends SIGKILL to each member in turn and then to all members, while clients write to each one.
 
 use super::harness::{Cluster, rounds, wait_for};
 use super::writers::{Writers, judge};

@@ -1,4 +1,4 @@
-//! Dashboards and alerts read series by name: a running member must report every one of them.
+//! A running member must export every metric that the dashboards and alerts use.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -58,7 +58,7 @@ fn a_probe_waits_for_yes_and_says_why_it_did_not_come() {
     let refused = crate::guard::run(&nobody, b"", cluster.dir.path());
     assert_eq!(refused.status.code(), Some(1));
     let words = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(words.contains("127.0.0.1:1 cannot be reached"), "{words}");
+    assert!(words.contains("cannot connect to 127.0.0.1:1"), "{words}");
 }
 
 #[test]

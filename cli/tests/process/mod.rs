@@ -1,14 +1,18 @@
-//! Real processes on loopback: killed, wiped, swapped and restarted while writers count what was
-//! acknowledged. `QUORATE_TEST_ROUNDS` makes the loops longer (nightly runs use 20).
+//! Tests with real processes on loopback. Members are killed, wiped, swapped and restarted while
+//! clients record the acknowledged writes.
+//!
+//! `QUORATE_TEST_ROUNDS` sets the number of iterations. Nightly runs use 20.
 
 mod browsing;
 mod coordination;
 mod directories;
+mod etcdctl;
 mod feature_level;
 mod fixtures;
 mod flags;
 pub mod harness;
 mod histories;
+mod interactive;
 mod kill;
 mod metrics;
 mod moving;

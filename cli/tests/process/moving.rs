@@ -1,5 +1,5 @@
-//! Data moves to another cluster, and a member to other sockets. `cargo xtask compat moving` does
-//! the first from a real etcd.
+//! Moves data to another cluster, and a member to other addresses. `cargo xtask compat moving`
+//! tests the same data migration from a real etcd.
 
 use super::harness::{Cluster, http, wait_for, wait_serving};
 use super::shell::run;
@@ -18,7 +18,7 @@ fn a_restored_cluster_takes_nothing_from_a_member_of_an_earlier_life() {
         cluster.kill(slot);
         let flags = cluster.identity(slot).join(" ");
         let restore = format!("quorate snapshot restore backup {flags}");
-        assert!(run(cluster, &format!("rm -r m{slot}; ! {restore} 2>&1")).contains("never used"));
+        assert!(run(cluster, &format!("rm -r m{slot}; ! {restore} 2>&1")).contains("new value"));
         run(
             cluster,
             &format!("{restore} --initial-cluster-token={token}"),
@@ -196,7 +196,7 @@ fn a_copy_is_not_emptied_because_its_source_has_lost_its_data() {
             old.port(0)
         ),
     );
-    assert!(refused.contains("has gone back"), "{refused}");
+    assert!(refused.contains("has decreased"), "{refused}");
     assert!(run(&new, "quorate get a").contains("precious"));
 }
 

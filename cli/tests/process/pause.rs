@@ -1,4 +1,4 @@
-//! Members that do not run for a while: stopped by a signal, as with their cgroup or their machine.
+//! Members that are paused by a signal, which simulates a frozen cgroup or machine.
 
 use super::harness::{Cluster, rounds, wait_for};
 use super::writers::{Writers, judge};

@@ -1,6 +1,6 @@
-//! `quorate up` over data directories that were wiped, rolled back or exchanged behind its back.
+//! `quorate up` with data directories that were wiped, rolled back or swapped.
 //!
-//! Everything happens while neither `up` nor the member runs, as it would to a machine's disk.
+//! The directories are changed while both `up` and the member are stopped.
 
 use super::harness::{copy, wait_for};
 use super::scale::members;
@@ -114,7 +114,7 @@ fn exchanged_directories_are_refused_and_the_table_says_so() {
     wait_for("the table to tell", || {
         let told = |slot| {
             let log = fs::read_to_string(up.data().join(format!("slot-{slot}/log")));
-            log.is_ok_and(|log| log.contains("exchanged"))
+            log.is_ok_and(|log| log.contains("were swapped"))
         };
         told(1) && told(2) && up.log().contains("belongs to member")
     });

@@ -1,7 +1,7 @@
-//! A member that was away comes back under full load: what it is sent, and what that costs in
-//! memory.
+//! A member rejoins under full write load. The tests check the data it receives and the memory
+//! used.
 //!
-//! Judged by bytes, never by time: away means for so many writes.
+//! They measure bytes and not time: the length of an outage is a number of writes.
 
 use super::harness::{Cluster, http, json, rounds, wait_for};
 use quorate_api::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};

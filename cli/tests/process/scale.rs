@@ -1,7 +1,7 @@
-//! `quorate up` scales under write load, and is killed at random moments while it does.
+//! `quorate up` scales a cluster under write load, and is killed at random times while it does.
 //!
-//! Nothing here asserts how fast: a debug build on a busy machine says nothing about that. The
-//! longest gap between two acknowledged writes is printed for each change of size.
+//! The tests do not assert on speed, because a debug build on a busy machine is not representative.
+//! They print the longest gap between acknowledged writes for each resize.
 
 use super::harness::{rounds, wait_for};
 use super::writers::{Writers, judge};

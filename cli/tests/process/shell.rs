@@ -1,4 +1,4 @@
-//! The command line as scripts use it.
+//! Runs shell scripts that call `quorate` against a test cluster.
 
 use super::harness::Cluster;
 use std::process::{Child, Command, Stdio};

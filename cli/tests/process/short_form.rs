@@ -1,4 +1,4 @@
-//! Three lines, one per terminal, in any order: a cluster.
+//! Starts a cluster with the short flags of `quorate node`, one member at a time in any order.
 
 use super::harness::{free_ports, http, json, spawn_node, wait_for};
 use std::process::{Child, Command, Stdio};

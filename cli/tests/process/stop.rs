@@ -1,5 +1,4 @@
-//! Members that are told to stop: leadership is handed over, nobody waits for somebody who has
-//! left.
+//! Graceful shutdown. The leader transfers leadership, and no member waits for one that has exited.
 
 use super::harness::{Cluster, http, json, rounds, wait_for};
 use super::shell::run;
@@ -19,8 +18,8 @@ fn assert_waited_for_nobody(log: &str) {
     let count = |what| log.matches(what).count();
     assert_eq!(count("QuorumLost"), 0, "{log}");
     let (given_up, gone) = (
-        "leadership transfer given up",
-        "the successor has gone away",
+        "leadership transfer aborted",
+        "the target of the leadership transfer disconnected",
     );
     assert!(count(given_up) <= count(gone), "{log}");
 }

@@ -1,5 +1,5 @@
-//! Three processes with TLS on every port, from certificates as the operator issues them, and the
-//! client verbs (and etcdctl where it is at hand) over https.
+//! Three members with TLS on every port, using certificates like those that the operator issues.
+//! The CLI connects over HTTPS, and so does etcdctl if it is installed.
 
 use super::harness::{free_ports, http, spawn_node, wait_for};
 use quorate_operator::{Authority, ClusterNames, Holder, Issued, Use};

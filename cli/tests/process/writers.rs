@@ -1,7 +1,7 @@
-//! Writers that count what was acknowledged, and the judgement at the end.
+//! Clients that record acknowledged writes, and the final check of those records.
 //!
-//! Every key is written once with a value of its own, so that each acknowledged write can be found
-//! again, and the history must show every revision exactly once.
+//! Every key is written once with a unique value. Each acknowledged write must be present, and the
+//! history must contain every revision exactly once.
 
 use super::harness::json;
 use std::collections::BTreeMap;
@@ -116,7 +116,7 @@ fn write(
                 count.fetch_add(1, Ordering::Relaxed);
                 gap.lock().expect("writers do not panic").end();
             }
-            Ok(_) | Err(_) => std::thread::sleep(std::time::Duration::from_millis(5)), // poll interval
+            Ok(_) | Err(_) => std::thread::sleep(Duration::from_millis(5)), // poll interval
         }
     }
     acknowledged

@@ -1,8 +1,8 @@
 //! Decides whether the keys and values of an import are text or base64.
 //!
-//! Quorate, etcd and Consul all write `key` and `value`. A heading, a header or a field that only
-//! one of them writes settles the question. Records without such a mark are judged by their
-//! content, and are rejected if both readings are plausible.
+//! Quorate, etcd and Consul all write `key` and `value` fields. A heading, a header or a field that
+//! only one of them writes identifies the format. Other records are classified by their content,
+//! and are rejected if both encodings are plausible.
 
 use clap::ValueEnum;
 use quorate_api::text;
@@ -82,8 +82,8 @@ impl Evidence {
     pub fn dialect(&self, given: Option<Dialect>) -> Result<Dialect, String> {
         if self.records < self.announced {
             return Err(format!(
-                "it announces {} keys and has {}. If you removed some, remove the first line too. \
-                 Otherwise, export again",
+                "its first line announces {} keys, but it has {}. If you removed keys, remove the \
+                 first line too. Otherwise, export again",
                 self.announced, self.records
             ));
         }
@@ -94,7 +94,7 @@ impl Evidence {
             ([marked], Some(given)) => {
                 let (marked, given) = (name(*marked), name(given));
                 return Err(format!(
-                    "it has the format {marked}, not {given}. Leave out --format"
+                    "its format is {marked}, not {given}. Omit --format"
                 ));
             }
             ([first, second, ..], _) => {
@@ -148,7 +148,7 @@ impl Evidence {
             ),
             (
                 self.has_consul_flags,
-                "Consul's flags have no equivalent, and are left out",
+                "Consul flags have no equivalent and are ignored",
             ),
         ];
         all.into_iter()

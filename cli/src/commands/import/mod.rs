@@ -1,6 +1,7 @@
-//! `quorate import`: writes the keys of an export of Quorate, etcd or Consul.
+//! `quorate import`: writes the keys of a Quorate, etcd or Consul export.
 //!
-//! The input is parsed into a temporary file, and checked from there, before the first write.
+//! The input is parsed into a temporary file and validated before the first write. Invalid input
+//! therefore changes nothing, and memory use does not grow with the input.
 
 mod dialect;
 mod parse;
@@ -25,6 +26,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
+use crate::progress;
 use dialect::Dialect;
 use spool::{Pair, Spool};
 
@@ -40,19 +42,19 @@ Examples:
   etcdctl get app/ --prefix -w json | quorate import
   consul kv export app/ | quorate import
 
-The input is JSON: one document, an array, or one record on each line. All of it is checked before \
-anything is written. Keys that had a lease are left out. It is safe to repeat.")]
+The input is JSON: one document, an array, or one record per line. All input is validated before \
+anything is written. Keys that had a lease are skipped. You can safely repeat an import.")]
 pub struct ImportArgs {
-    /// The file to read. Without one, standard input is read.
+    /// The file to read. Omit it to read standard input.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The program that wrote the input, if the input does not show it.
+    /// The tool that wrote the input. Needed only if the format cannot be detected.
     #[arg(long, value_enum, value_name = "PROGRAM")]
     format: Option<Dialect>,
-    /// Replace keys that exist with another value.
+    /// Overwrite existing keys that have a different value.
     #[arg(long)]
     overwrite: bool,
-    /// Count what would be done, and do nothing.
+    /// Count the changes without applying them.
     #[arg(long)]
     dry_run: bool,
 }
@@ -62,6 +64,7 @@ struct Input {
     spool: Spool,
     dialect: Dialect,
     largest: Option<Pair>,
+    records: u64,
 }
 
 fn check(source: impl Read, format: Option<Dialect>) -> Result<Input, String> {
@@ -82,13 +85,14 @@ fn check(source: impl Read, format: Option<Dialect>) -> Result<Input, String> {
         spool,
         dialect,
         largest,
+        records: evidence.records,
     })
 }
 
 /// Members do not publish their size limit, so the largest write is sent with a false condition.
 async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
     let what = format!(
-        "{}: key {} has {} bytes with its value",
+        "{}: key {} and its value have {} bytes",
         largest.place,
         shown(&largest.key),
         largest.bytes()
@@ -102,8 +106,8 @@ async fn check_size(client: &Client, largest: Pair) -> Result<(), String> {
     let message = failure.map(|it| it.to_string()).unwrap_or_default();
     if message.contains("request is too large") || message.contains("larger than max") {
         return Err(format!(
-            "{what}, which is more than the members accept (1.5 MiB by default). Leave it out, or \
-             raise --max-request-bytes of the members"
+            "{what}, which exceeds the members' request size limit (1.5 MiB by default). Remove \
+             the key from the input, or raise --max-request-bytes on the members"
         ));
     }
     Ok(())
@@ -123,14 +127,15 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     let name = path.map_or("standard input".into(), |it| it.to_string_lossy());
     let rejected = |why: String| Failure::usage(format!("{name}: {why}. Nothing was changed."));
     let input = match path.map(File::open) {
-        Some(Ok(file)) => check(file, args.format),
-        Some(Err(why)) => Err(format!("it cannot be read: {why}")),
+        Some(Ok(file)) => check(progress::reading(file), args.format),
+        Some(Err(why)) => Err(format!("cannot read the file: {why}")),
         None => check(std::io::stdin().lock(), args.format),
     };
     let Input {
         mut spool,
         dialect,
         largest,
+        records,
     } = input.map_err(rejected)?;
     let client = Client::new(common)?;
     if let Some(largest) = largest {
@@ -138,7 +143,16 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     }
     let (mut counts, mut batch, mut bytes) = (Counts::default(), BTreeMap::new(), 0);
     let mut pairs = spool.pairs(dialect).map_err(rejected)?.peekable();
+    let bar = progress::keys(
+        if args.dry_run {
+            "Comparing"
+        } else {
+            "Importing"
+        },
+        records,
+    );
     while let Some(pair) = pairs.next() {
+        bar.inc(1);
         match pair.map_err(Failure::refused)? {
             Pair {
                 has_lease: true, ..
@@ -156,13 +170,18 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
             };
             let written = write(&client, &args, std::mem::take(&mut batch), &mut counts).await;
             let so_far = format!(
-                "Earlier batches wrote {}. It is safe to repeat",
+                "Earlier batches wrote {}. You can safely repeat the import",
                 counted(done, "key")
             );
             written.map_err(|it| it.and(&so_far))?;
             bytes = 0;
         }
     }
+    bar.finish_and_clear();
+    report(counts, common)
+}
+
+fn report(counts: Counts, common: &Common) -> Result<(), Failure> {
     let Counts {
         created,
         replaced,
@@ -179,7 +198,8 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
     Printer::new(common, Format::Table).records(&heading, vec![row.to_vec()], &document)?;
     if different > 0 {
         return Err(Failure::refused(format!(
-            "not imported: {} with another value here. Add --overwrite to replace them.",
+            "skipped {} whose existing value is different. Add --overwrite to replace existing \
+             values.",
             counted(different, "key")
         )));
     }
@@ -205,7 +225,7 @@ async fn write(
     let call = async |channel| api::kv(channel).txn(request.clone()).await;
     let found = client
         .again()
-        .read("the keys to import", call)
+        .read("reading the existing keys", call)
         .await?
         .responses;
     let mut all = Vec::new();
@@ -225,7 +245,7 @@ async fn write(
             all.push(Change::put(key, before, value));
         }
     }
-    changes::apply(client, &all).await
+    changes::apply(client, &all, drop).await
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl<R: BufRead> Read for Tracked<'_, R> {
         let Progress { lines, bytes } = self.progress;
         if bytes.get() > RECORD_BYTES_MAX {
             return Err(io::Error::other(format!(
-                "has a record of more than {} MiB at line {}. Leave it out",
+                "has a record of more than {} MiB at line {}. Remove that record",
                 RECORD_BYTES_MAX >> 20,
                 lines.get()
             )));
@@ -86,7 +86,7 @@ pub fn parse(source: impl Read, spool: &mut Spool) -> Result<Evidence, String> {
                 format!("{position}: {why}")
             }
             Category::Syntax => format!("it is not valid JSON: {error}"),
-            Category::Eof => format!("it is cut off at line {}. Export again", error.line()),
+            Category::Eof => format!("it is truncated at line {}. Export again", error.line()),
         })?;
     }
 }

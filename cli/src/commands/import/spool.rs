@@ -1,4 +1,4 @@
-//! Keeps the records of an import in a temporary file, until it is known how they are encoded.
+//! Stores the records of an import in a temporary file until their encoding is known.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek as _, Write as _};
@@ -51,7 +51,7 @@ impl Pair {
 pub struct Spool(BufWriter<File>);
 
 fn failed(error: io::Error) -> String {
-    format!("a temporary file cannot be used: {error}. Set TMPDIR to a directory with free space")
+    format!("cannot use a temporary file: {error}. Set TMPDIR to a directory with free space")
 }
 
 impl Spool {
@@ -107,7 +107,10 @@ fn pair(file: &mut impl Read, dialect: Dialect) -> Result<Pair, String> {
         };
         match field(file)? {
             Field::Missing => if_missing.ok_or_else(|| {
-                format!("{place}: the {name} is missing. `quorate list` needs --values")
+                format!(
+                    "{place}: the {name} is missing. If the input comes from `quorate list`, \
+                    add --values"
+                )
             }),
             Field::Plain(text) if !is_base64 => Ok(text.into_bytes()),
             Field::Plain(text) | Field::Base64(text) => base64(&text),

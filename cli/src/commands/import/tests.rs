@@ -1,4 +1,4 @@
-//! The shapes of input that `import` reads, and those that it rejects.
+//! Tests of the input formats that `import` accepts and rejects.
 
 use super::*;
 
@@ -92,11 +92,11 @@ fn a_rejection_names_the_cause() {
             "{'kvs':[{'key':'a','value':''}],'revision':2}",
             "--keys-only",
         ),
-        ("{'keys':2}\nOURS", "announces 2 keys and has 1"),
+        ("{'keys':2}\nOURS", "announces 2 keys, but it has 1"),
         ("{'keys':1}\nOURS\nETCD", "ambiguous"),
         ("ETCD\n{'key':'a','value':'1'}", "ambiguous"),
         ("{'keys':0}{'key':'a','flags':0}", "mixes the formats"),
-        ("[OURS,", "cut off"),
+        ("[OURS,", "truncated"),
         ("a=1", "not valid JSON"),
         ("[0,0]", "expected a record"),
     ] {

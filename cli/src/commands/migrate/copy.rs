@@ -1,8 +1,8 @@
-//! Writes to the target of a migration, which must never destroy what somebody else has put there.
+//! Writes to the target of a migration without overwriting another client's data.
 //!
-//! Every write also writes the marker, so a key that is newer than the marker is a stranger's.
-//! Each write is conditional on that for its own keys, and the whole store is looked through when
-//! its revision has moved without us.
+//! Every transaction also writes a marker key, so any key that is newer than the marker came from
+//! another client. Each transaction checks this for the keys that it writes. If the target's
+//! revision advances unexpectedly, the entire key space is checked.
 
 use quorate_api::client as api;
 use quorate_api::etcdserverpb as pb;
@@ -34,8 +34,10 @@ pub struct Replica {
 impl Replica {
     /// Takes a target that is empty, or an untouched copy of this source.
     pub async fn claim(mut target: Store, source: &mut Store) -> Result<Self, Failure> {
-        let not_a_source =
-            Failure::refused("--from names an unfinished copy, or the target itself.");
+        let not_a_source = Failure::refused(
+            "--from points to an unfinished copy or to the target itself. Set it to the source \
+             cluster.",
+        );
         let (theirs, None) = source.marker().await? else {
             return Err(not_a_source);
         };
@@ -65,13 +67,13 @@ impl Replica {
         let why = if marker["source"] != self.source {
             "the target is an unfinished copy of another cluster"
         } else if marker["revision"].as_i64() > Some(self.source_revision) {
-            "the revision of the source has gone back, so the target may hold what it has lost"
+            "the source's revision has decreased, so the target may hold data that the source lost"
         } else {
             self.written = marker["checked"].as_i64().unwrap_or(0);
             return Ok(());
         };
         Err(Failure::refused(format!(
-            "{why}.\nCheck --from and --endpoints. To start over, delete all keys of the target."
+            "{why}.\nCheck --from and --endpoints. To start over, delete all keys in the target."
         )))
     }
 
@@ -127,7 +129,9 @@ impl Replica {
 
     /// It also says how far the target was checked, for a run that ends before it checks further.
     fn marker(&self) -> Request {
-        let marker = json!({"source": self.source, "revision": self.source_revision, "checked": self.written});
+        let marker = json!({
+            "source": self.source, "revision": self.source_revision, "checked": self.written,
+        });
         put(MARKER, marker.to_string().into())
     }
 
@@ -184,8 +188,8 @@ impl Replica {
             .await?;
         if !answer.succeeded {
             return Err(Failure::refused(
-                "the target has changed unexpectedly: somebody else writes to it, or an answer was \
-                 lost. Check that no other migration runs, and try again.",
+                "the target changed unexpectedly. Another client wrote to it, or a response was \
+                 lost. Check that no other migration is running, and try again.",
             ));
         }
         self.advance(answer.header.unwrap_or_default().revision)

@@ -1,8 +1,8 @@
-//! `quorate migrate`: make this cluster a copy of a running etcd, and keep it one.
+//! `quorate migrate`: copies a running etcd cluster into this cluster, and keeps the copy current.
 //!
-//! It keeps no state: every run compares both stores key by key, writes what differs, and follows
-//! the source's watch from there. Keys get their leases only at the end, so that nothing expires in
-//! the copy by itself.
+//! The command keeps no local state. Every run compares both clusters key by key, writes the
+//! differences, and then watches the source from that revision. Leases are attached only by
+//! `--finish`, so keys cannot expire in the target during the migration.
 
 mod copy;
 mod store;
@@ -24,6 +24,7 @@ use crate::failure::Failure;
 use crate::login::LoginArgs;
 use crate::options::{Common, Format};
 use crate::output::Printer;
+use crate::progress;
 use crate::security::TlsArgs;
 use copy::Replica;
 use store::{ALL, Scan, Store};
@@ -35,22 +36,23 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  quorate migrate --from old:2379            copy, then follow until Ctrl-C
-  quorate migrate --from old:2379 --finish   once the clients of the old cluster are stopped
+  quorate migrate --from old:2379             copy, then follow until Ctrl-C
+  quorate migrate --from old:2379 --finish    after you stop the old clients
 
-The source is only read. The target (--endpoints) must be empty at first, and nobody else may write
-to it before --finish. Stop and repeat either command at any time.
+The source is never modified. The target (--endpoints) must be empty at the start, and no other \
+client may write to it before --finish. You can interrupt and repeat either command at any time.
 
-Keys, values and leases are copied. Revisions are new, so restart clients instead of redirecting
-them. To keep revisions, history and users, restore a snapshot of etcd: `quorate snapshot --help`.")]
+Keys, values and leases are copied. Revisions are not preserved, so restart clients instead of \
+redirecting them. To preserve revisions, history and users, restore an etcd snapshot instead. See \
+`quorate snapshot --help`.")]
 pub struct MigrateArgs {
-    /// Members of the cluster to copy from.
+    /// Comma-separated endpoints of the source cluster.
     #[arg(long, value_name = "LIST", value_parser = Endpoints::parse)]
     from: Endpoints,
-    /// Compare once more, give keys their leases, and hand the copy over to its clients.
+    /// Compare the clusters a last time, attach the leases and complete the migration.
     #[arg(long)]
     finish: bool,
-    /// As --user, for the source.
+    /// The user name and password for the source.
     #[arg(
         long,
         value_name = "NAME:PASSWORD",
@@ -58,13 +60,13 @@ pub struct MigrateArgs {
         hide_env_values = true
     )]
     from_user: Option<String>,
-    /// As --cacert, for the source.
+    /// The CA bundle that verifies the source's certificates.
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
-    /// As --cert, for the source.
+    /// The client certificate for the source.
     #[arg(long, value_name = "FILE", requires = "from_key")]
     from_cert: Option<PathBuf>,
-    /// As --key, for the source.
+    /// The private key for --from-cert.
     #[arg(long, value_name = "FILE", requires = "from_cert")]
     from_key: Option<PathBuf>,
 }
@@ -74,12 +76,10 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
         if !user.contains(':') {
             // The password in the environment is the target's, and must not go to the source.
             return Err(Failure::usage(
-                "--from-user has no password. Write NAME:PASSWORD.",
+                "--from-user has no password. Use --from-user NAME:PASSWORD.",
             ));
         }
-        eprintln!(
-            "quorate migrate: users and roles are not copied; add them to the target yourself."
-        );
+        eprintln!("quorate migrate: users and roles are not copied. Create them in the target.");
     }
     let from = Common {
         endpoints: args.from,
@@ -109,7 +109,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
             );
         }
         follow(&mut source, &mut copy, &printer).await?;
-        eprintln!("quorate migrate: the watch has ended; comparing again");
+        eprintln!("quorate migrate: the watch on the source closed. Comparing the clusters again.");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
@@ -143,6 +143,11 @@ async fn mirror(
 ) -> Result<(u64, Vec<pb::PutRequest>), Failure> {
     let (mut wanted, mut present) = (Scan::at(copy.source_revision), Scan::at(copy.revision()));
     let (mut keys, mut leases) = (0, Vec::new());
+    let total = match progress::is_shown() {
+        true => source.count(copy.source_revision).await?,
+        false => 0,
+    };
+    let bar = progress::keys("Copying", total);
     let mut ours = present.next(&mut copy.target).await?;
     loop {
         let theirs = wanted.next(source).await?;
@@ -172,6 +177,7 @@ async fn mirror(
             copy.set(theirs.key, Some(theirs.value)).await?;
         }
         keys += 1;
+        bar.inc(1);
     }
     copy.flush().await?;
     Ok((keys, leases))
@@ -239,7 +245,8 @@ async fn finish(
     for put in leased {
         leases.entry(put.lease).or_default().push(put);
     }
-    for (id, puts) in leases {
+    let bar = progress::items("Attaching", "leases", leases.len() as u64);
+    for (id, puts) in bar.wrap_iter(leases.into_iter()) {
         let request = pb::LeaseTimeToLiveRequest { id, keys: false };
         let ttl = source
             .call(async |channel| api::lease(channel).lease_time_to_live(request).await)
@@ -251,8 +258,9 @@ async fn finish(
     match source.revision().await? {
         now if now == revision => copy.release().await,
         now => Err(Failure::refused(format!(
-            "the source went from revision {revision} to {now} meanwhile, so the copy is not finished.\n\
-             Stop its clients, let their short leases expire, and run this again."
+            "the source advanced from revision {revision} to {now} during the copy, so the \
+             migration is not finished.\n\
+             Stop its clients, wait for their short leases to expire, and run the command again."
         ))),
     }
 }

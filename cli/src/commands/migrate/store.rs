@@ -1,4 +1,4 @@
-//! One side of a migration: a connection that is made again when it breaks, and its keys in pages.
+//! The source or target of a migration: a client that reconnects, and a paged scan of all keys.
 
 use quorate_api::client::{self as api, may_have_happened};
 use quorate_api::etcdserverpb as pb;
@@ -49,7 +49,8 @@ impl Store {
             };
             if status.message().ends_with("has been compacted") {
                 return Err(Failure::refused(format!(
-                    "{} was compacted while it was read. Run this again: what is copied stays.",
+                    "{} was compacted during the copy. Run the command again. The keys that were \
+                     already copied are kept.",
                     self.name
                 )));
             }
@@ -64,6 +65,18 @@ impl Store {
     pub async fn range(&mut self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Failure> {
         self.call(async |channel| api::kv(channel).range(request.clone()).await)
             .await
+    }
+
+    /// Returns the number of keys at a revision.
+    pub async fn count(&mut self, revision: i64) -> Result<u64, Failure> {
+        let request = pb::RangeRequest {
+            key: ALL,
+            range_end: ALL,
+            revision,
+            count_only: true,
+            ..Default::default()
+        };
+        Ok(self.range(request).await?.count.cast_unsigned())
     }
 
     pub async fn revision(&mut self) -> Result<i64, Failure> {

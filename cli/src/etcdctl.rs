@@ -1,0 +1,75 @@
+//! Hints for etcdctl commands and flags that have a different name in Quorate.
+//!
+//! Where the meaning is the same, the etcdctl spelling is a hidden alias and needs no hint.
+
+use clap::error::{ContextKind, ErrorKind};
+
+const COMMANDS: [(&str, &str); 3] = [
+    (
+        "check",
+        "use `quorate bench cluster` to measure performance",
+    ),
+    (
+        "downgrade",
+        "`quorate feature-level` shows whether you can still roll back",
+    ),
+    (
+        "make-mirror",
+        "use `quorate migrate` to mirror a cluster, or `quorate sync` to copy a prefix",
+    ),
+];
+
+const FLAGS: [(&str, &str); 7] = [
+    (
+        "--consistency",
+        "reads are linearizable by default; use --serializable for a local read",
+    ),
+    (
+        "--dial-timeout",
+        "use --timeout, which includes the time to connect",
+    ),
+    (
+        "--hex",
+        "use -o json, which prints binary keys and values in base64",
+    ),
+    (
+        "--interactive",
+        "omit it; for an interactive prompt, use `quorate shell`",
+    ),
+    (
+        "--keys",
+        "`quorate lease show` always lists the keys, and `quorate get` has --keys-only",
+    ),
+    (
+        "--new-user-password",
+        "pass the new password on standard input",
+    ),
+    (
+        "--password",
+        "set QUORATE_PASSWORD, or use --user NAME:PASSWORD",
+    ),
+];
+
+/// Returns the message to print instead of clap's, if the error comes from an etcdctl habit.
+pub fn hint(error: &clap::Error) -> Option<String> {
+    let context = |kind| error.get(kind).map(ToString::to_string);
+    let is_top_level =
+        || context(ContextKind::Usage).is_some_and(|it| it.contains("quorate [OPTIONS]"));
+    let (problem, typed, known) = match error.kind() {
+        ErrorKind::InvalidSubcommand if is_top_level() => (
+            "unrecognized subcommand",
+            context(ContextKind::InvalidSubcommand)?,
+            &COMMANDS[..],
+        ),
+        ErrorKind::UnknownArgument => (
+            "unexpected argument",
+            context(ContextKind::InvalidArg)?,
+            &FLAGS[..],
+        ),
+        _ => return None,
+    };
+    let (name, tip) = known.iter().find(|(name, _)| *name == typed)?;
+    Some(format!(
+        "error: {problem} '{name}'\n\n  tip: {tip}\n\nFor more information, try '--help'."
+    ))
+}
