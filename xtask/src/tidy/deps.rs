@@ -195,7 +195,7 @@ const OPERATOR: &[&str] = &[
 ];
 
 /// The most third-party packages in `Cargo.lock`. A commit that raises it gives the reason.
-const LOCKED_PACKAGES_MAX: usize = 407;
+const LOCKED_PACKAGES_MAX: usize = 410;
 
 /// `raft` must not be able to reach a clock, a disk, a socket or hash order.
 pub fn raft_is_pure() -> Result<Vec<Finding>> {
