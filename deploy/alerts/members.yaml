@@ -186,7 +186,7 @@ groups:
           runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateQuotaNearlyUsed
         expr: |
-          etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}
+          etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}
             / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
         for: 10m
         labels:
@@ -197,7 +197,7 @@ groups:
           runbook_url: docs/runbook.md#quoratequotanearlyused
       - alert: QuorateQuotaSoonUsed
         expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}[4h], 4 * 3600)
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
             > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
         for: 10m
         labels:

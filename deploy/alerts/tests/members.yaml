@@ -36,7 +36,7 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '1000000000x600'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '-1x600'
@@ -78,7 +78,7 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-1", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
         values: '1000000000x600'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
         values: '8000000000x600'
@@ -120,7 +120,7 @@ tests:
         values: '0+6000x600'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member", namespace="data", cluster="orders", pod="orders-2", le="+Inf"}'
         values: '0+6000x600'
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
         values: '1000000000x600'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-2"}'
         values: '8000000000x600'
@@ -229,7 +229,7 @@ tests:
         values: '0+9x60'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", namespace="data", cluster="orders", pod="etcd-0", le="+Inf"}'
         values: '0+9x60'
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
         values: '99+99x60'
       - series: 'etcd_server_quota_backend_bytes{job="etcd", namespace="data", cluster="orders", pod="etcd-0"}'
         values: '100x60'
@@ -498,7 +498,7 @@ tests:
   - name: the history reaches its quota
     interval: 1m
     input_series:
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '7900000000x60'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '8000000000x60'
@@ -513,7 +513,7 @@ tests:
   - name: the history grows towards its quota
     interval: 1m
     input_series:
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '1000000000+20000000x200'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '8000000000x200'
@@ -548,7 +548,7 @@ tests:
   - name: a member without a quota raises no quota alert
     interval: 1m
     input_series:
-      - series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '1000000000+900000000x200'
       - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
         values: '-1x200'
