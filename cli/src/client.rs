@@ -157,7 +157,7 @@ impl Client {
                 return Err(Failure::refused(format!(
                     "{what}: no member responded within {:?} ({last}).\n{}",
                     self.limit,
-                    self.check_endpoints()
+                    self.remedy(&last)
                 )));
             }
             sleep(ROUND_PAUSE).await;
@@ -261,11 +261,14 @@ impl Client {
     fn unreachable(&self, what: &str, why: &str) -> Failure {
         Failure::refused(format!(
             "{what}: cannot connect to any member ({why}). Nothing was sent.\n{}",
-            self.check_endpoints()
+            self.remedy(why)
         ))
     }
 
-    fn check_endpoints(&self) -> String {
+    fn remedy(&self, why: &str) -> String {
+        if why.contains("requires a client certificate") {
+            return "Pass a client certificate with --cert and --key.".to_owned();
+        }
         format!(
             "Check that the cluster is running and that --endpoints is correct (currently {}).",
             self.endpoints

@@ -125,6 +125,13 @@ pub fn resolve(common: Common, matches: &ArgMatches) -> Result<Common, Failure> 
     }
     let contexts = Contexts::read()?;
     let Some(name) = common.context.as_ref().or(contexts.current.as_ref()) else {
+        if std::env::var_os("ETCDCTL_ENDPOINTS").is_some() {
+            eprintln!(
+                "warning: ETCDCTL_ENDPOINTS is ignored, so this command uses {}. Set \
+                 QUORATE_ENDPOINTS instead.",
+                common.endpoints
+            );
+        }
         return Ok(common);
     };
     let mut resolved = contexts.get(name)?.over(&common)?;

@@ -4,6 +4,8 @@
 
 use clap::error::{ContextKind, ErrorKind};
 
+use crate::text::printable;
+
 const COMMANDS: [(&str, &str); 3] = [
     (
         "check",
@@ -19,7 +21,7 @@ const COMMANDS: [(&str, &str); 3] = [
     ),
 ];
 
-const FLAGS: [(&str, &str); 7] = [
+const FLAGS: [(&str, &str); 8] = [
     (
         "--consistency",
         "reads are linearizable by default; use --serializable for a local read",
@@ -34,6 +36,10 @@ const FLAGS: [(&str, &str); 7] = [
     ),
     (
         "--interactive",
+        "omit it; for an interactive prompt, use `quorate shell`",
+    ),
+    (
+        "-i",
         "omit it; for an interactive prompt, use `quorate shell`",
     ),
     (
@@ -53,6 +59,14 @@ const FLAGS: [(&str, &str); 7] = [
 /// Returns the message to print instead of clap's, if the error comes from an etcdctl habit.
 pub fn hint(error: &clap::Error) -> Option<String> {
     let context = |kind| error.get(kind).map(ToString::to_string);
+    let is_member_add = context(ContextKind::Usage).is_some_and(|it| it.contains(" member add "));
+    if is_member_add && error.kind() == ErrorKind::UnknownArgument {
+        let name = context(ContextKind::InvalidArg).filter(|it| !it.starts_with('-'));
+        if let Some(name) = name {
+            let tip = "omit the name; a member takes its name from --name when it starts";
+            return Some(message("unexpected argument", &printable(&name), tip));
+        }
+    }
     let is_top_level =
         || context(ContextKind::Usage).is_some_and(|it| it.contains("quorate [OPTIONS]"));
     let (problem, typed, known) = match error.kind() {
@@ -69,7 +83,9 @@ pub fn hint(error: &clap::Error) -> Option<String> {
         _ => return None,
     };
     let (name, tip) = known.iter().find(|(name, _)| *name == typed)?;
-    Some(format!(
-        "error: {problem} '{name}'\n\n  tip: {tip}\n\nFor more information, try '--help'."
-    ))
+    Some(message(problem, name, tip))
+}
+
+fn message(problem: &str, name: &str, tip: &str) -> String {
+    format!("error: {problem} '{name}'\n\n  tip: {tip}\n\nFor more information, try '--help'.")
 }

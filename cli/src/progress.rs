@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{IsTerminal as _, Read};
 use std::time::Duration;
 
-use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
+use indicatif::{HumanCount, HumanDuration, ProgressBar, ProgressState, ProgressStyle};
 use rustix::fs::FileType;
 
 /// Bars are redrawn at this interval even without progress, so a stall shows as a falling rate.
@@ -44,7 +44,7 @@ pub fn items(action: &str, unit: &str, total: u64) -> ProgressBar {
     let counts = format!("{{human_pos}}/{{human_len}} {unit}, {{rate}}/s");
     start(
         total,
-        &format!("{action} [{{wide_bar}}] {counts}, {{eta}} left"),
+        &format!("{action} [{{wide_bar}}] {counts}, {{remaining}}"),
     )
 }
 
@@ -53,7 +53,7 @@ pub fn bytes(action: &str, total: u64) -> ProgressBar {
     let counts = "{bytes}/{total_bytes}, {bytes_per_sec}";
     start(
         total,
-        &format!("{action} [{{wide_bar}}] {counts}, {{eta}} left"),
+        &format!("{action} [{{wide_bar}}] {counts}, {{remaining}}"),
     )
 }
 
@@ -78,9 +78,16 @@ fn start(total: u64, template: &str) -> ProgressBar {
     let rate = |state: &ProgressState, out: &mut dyn Write| {
         let _ = write!(out, "{}", HumanCount(state.per_sec() as u64));
     };
+    let remaining = |state: &ProgressState, out: &mut dyn Write| {
+        let _ = match state.pos() {
+            0 => write!(out, "-- left"),
+            _ => write!(out, "{:#} left", HumanDuration(state.eta())),
+        };
+    };
     let style = ProgressStyle::with_template(template).expect("the templates above are valid");
     let style = style
         .with_key("rate", rate)
+        .with_key("remaining", remaining)
         .progress_chars("=> ")
         .tick_chars("-\\|/ ");
     let bar = ProgressBar::new(total).with_style(style);

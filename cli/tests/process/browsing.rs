@@ -181,6 +181,10 @@ fn contexts_the_prompt_and_completion_reach_the_cluster() {
         &[
             (FILL, "OK"),
             (
+                "unset QUORATE_ENDPOINTS; ETCDCTL_ENDPOINTS=a:1 quorate get a --cacert absent.crt || true",
+                "warning: ETCDCTL_ENDPOINTS is ignored",
+            ),
+            (
                 "quorate context add here; unset QUORATE_ENDPOINTS; quorate get top --context here",
                 "top t",
             ),

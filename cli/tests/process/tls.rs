@@ -172,7 +172,7 @@ fn operator_issued_certificates_make_a_cluster_that_lets_nobody_else_in() {
             "{output:?}"
         );
     }
-    for (leaf, why) in [("stranger", "foreign"), ("expired", "expired on")] {
+    for (leaf, why) in [("stranger", "unknown CA"), ("expired", "expired on")] {
         let output = secure.run(quorate, leaf, &["--timeout=5s", "put", "k", "w"]);
         // Refused in the handshake: nothing was sent, and that is certain.
         assert_eq!(output.status.code(), Some(1), "{leaf}: {output:?}");

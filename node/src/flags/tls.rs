@@ -425,6 +425,10 @@ fn schemes_agree(
                 return refuse(format!("--{flag} \"{url}\" needs --{cert} and --{key}"));
             }
             (false, true) => {
+                let cert = names
+                    .auto
+                    .filter(|_| raw.text(cert).is_empty())
+                    .unwrap_or(cert);
                 return refuse(format!(
                     "--{flag} \"{url}\" is plaintext, but --{cert} enables TLS; use https://, or \
                      remove --{cert}"
