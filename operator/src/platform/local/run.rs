@@ -162,11 +162,16 @@ async fn rest(local: &mut Local, pause: Duration) -> Result<(), Error> {
 }
 
 fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
+    let mut conditions = pass.status.conditions.iter();
+    let working = conditions.find(|it| it.type_ == "Reconciling" && it.status == "True");
+    // The condition also describes a failure, which is reported separately here.
+    let working = working.filter(|_| matches!(pass.failure, None | Some(Error::NotYet(_))));
     let doing = match pass.plan.as_ref().map(|plan| (&plan.step, foremost(plan))) {
         None => "the spec has never been valid".to_owned(),
-        Some((Some(step), Some(note))) => format!("{}: {}", step.name(), note.message),
-        Some((Some(step), None)) => step.name().to_owned(),
-        Some((None, Some(note))) => note.message.clone(),
+        Some((Some(step), None)) => {
+            working.map_or_else(|| step.name().to_owned(), |it| it.message.clone())
+        }
+        Some((_, Some(note))) => note.message.clone(),
         Some((None, None)) => String::new(),
     };
     let (doing, error) = told(doing, pass.failure.as_ref());
