@@ -180,7 +180,7 @@ spec:
                 - enabled
                 type: object
                 x-kubernetes-validations:
-                - message: "missing reference: rootSecretName"
+                - message: rootSecretName is required when auth is enabled
                   rule: "!self.enabled || has(self.rootSecretName)"
                 - message: the user and the role root are built in; remove them
                   rule: >-
@@ -265,7 +265,7 @@ spec:
                       rule: "false"
                 type: object
                 x-kubernetes-validations:
-                - message: exactly one of new, adopt
+                - message: set exactly one of new, adopt
                   rule: "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1"
               clientSecrets:
                 description: |-
@@ -317,7 +317,7 @@ spec:
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
-                - message: set by the operator
+                - message: contains a flag that is set by the operator; remove it
                   rule: "!self.exists(k, k.matches('^(experimental-)?(admin-cert-allowed-cn|admin-cert-file|admin-key-file|admin-trusted-ca-file|admin-url|advertise-client-urls|cert-file|client-cert-auth|client-cert-optional|client-plaintext|data-dir|epoch|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|key-file|listen-admin|listen-client-urls|listen-metrics-urls|listen-peer-urls|name|peer-cert-allowed-cn|peer-cert-file|peer-key-file|peer-trusted-ca-file|settings-file|trusted-ca-file)$'))"
                 - message: use spec.autoCompaction and spec.quotaBackendBytes, and spec.console
                   rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|console|quota-backend-bytes)$'))"
@@ -1559,7 +1559,7 @@ spec:
                 type: array
                 x-kubernetes-validations:
                 - message: >-
-                    is no plain path outside of /var/lib/quorate and /etc/quorate; mount it
+                    must be a normalized path outside /var/lib/quorate and /etc/quorate; mount it
                     elsewhere
                   rule: "!self.exists(v, has(v.mountPath) && v.mountPath.matches('^/(var/lib|etc)/quorate(/|$)|/[.][.]?(/|$)'))"
                 - message: readOnly has no effect without mountPath
@@ -1572,7 +1572,9 @@ spec:
                     ['data','quorate-settings','tls-admin','tls-client','tls-peer']) && self.exists_one(w, w.volume.name == v.volume.name))
               hibernate:
                 default: false
-                description: Stop all members and keep their volumes. `replicas` cannot be changed meanwhile.
+                description: >-
+                  Stop all members and keep their volumes. `replicas` cannot be changed in that
+                  state.
                 type: boolean
               image:
                 default:
@@ -2727,8 +2729,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                     - message: the operator reserves the prefix quorate.dev/
                       rule: self.all(k, !k.startsWith('quorate.dev/'))
@@ -2741,14 +2743,14 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
-                        and ends with a letter or digit
+                        a label value must have at most 63 letters, digits, '-', '_' and '.', and start
+                        and end with a letter or digit
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                     - message: >-
                         the operator reserves the prefix quorate.dev/ and the labels
@@ -2866,7 +2868,9 @@ spec:
                 nullable: true
                 type: integer
                 x-kubernetes-validations:
-                - message: too small; use 1048576 or more, or leave it out for what fits into the volumes
+                - message: >-
+                    too small; use 1048576 or more, or omit it to derive the quota from the volume
+                    size
                   rule: self == 0 || self >= 1048576
               recovery:
                 default:
@@ -2989,7 +2993,7 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: a request is more than its limit; raise the limit, or ask for less
+                - message: a request exceeds its limit; raise the limit or lower the request
                   rule: "!has(self.requests) || !has(self.limits) || ['cpu', 'memory', 'ephemeral-storage'].all(k, !(k in self.requests) || !(k in self.limits) || quantity(string(self.requests[k])).compareTo(quantity(string(self.limits[k]))) <= 0)"
                 - message: >-
                     the memory limit is below 1Mi; write mebibytes as in 512Mi, because 512m is
@@ -3506,14 +3510,14 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
-                        and ends with a letter or digit
+                        a label value must have at most 63 letters, digits, '-', '_' and '.', and start
+                        and end with a letter or digit
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                   priorityClassName:
                     description: Priority class of the pods.
@@ -3630,8 +3634,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                   externalTrafficPolicy:
                     default: Cluster
@@ -3659,12 +3663,12 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                     - message: >-
-                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
-                        and ends with a letter or digit
+                        a label value must have at most 63 letters, digits, '-', '_' and '.', and start
+                        and end with a letter or digit
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
@@ -3693,7 +3697,9 @@ spec:
                     - message: each entry must be an address range, as in 10.0.0.0/8
                       rule: self.all(r, isCIDR(r))
                   nodePort:
-                    description: "Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns one."
+                    description: |-
+                      Port on every node. Needs type `NodePort` or `LoadBalancer`. Default: Kubernetes assigns
+                      one.
                     format: int32
                     maximum: 65535.0
                     minimum: 1.0
@@ -4514,8 +4520,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                     - message: the operator reserves the prefix quorate.dev/
                       rule: self.all(k, !k.startsWith('quorate.dev/'))
@@ -4528,12 +4534,12 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: >-
-                        a key has an optional DNS prefix with '/', and at most 63 letters, digits, '-',
-                        '_' and '.'
+                        a key must have an optional DNS prefix with '/', followed by at most 63
+                        letters, digits, '-', '_' and '.'
                       rule: self.all(k, !format.qualifiedName().validate(k).hasValue())
                     - message: >-
-                        a value of a label has at most 63 letters, digits, '-', '_' and '.', and begins
-                        and ends with a letter or digit
+                        a label value must have at most 63 letters, digits, '-', '_' and '.', and start
+                        and end with a letter or digit
                       rule: >-
                         self.all(k,
                         self[k].matches('^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$'))
@@ -4552,7 +4558,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: not a size of at least 64Mi
+                    - message: must be a size of at least 64Mi
                       rule: >-
                         self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) &&
                         quantity(self).compareTo(quantity('64Mi')) >= 0
@@ -4582,8 +4588,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: >-
-                    accessMode cannot be changed; if no volume came of it, delete the KvCluster and
-                    create it again
+                    accessMode cannot be changed; if no volume was provisioned, delete the
+                    KvCluster and create it again
                   rule: >-
                     has(self.accessMode) == has(oldSelf.accessMode) && (!has(self.accessMode) ||
                     self.accessMode == oldSelf.accessMode)
@@ -4712,9 +4718,9 @@ spec:
                       rule: >-
                         oldSelf.mode == 'Disabled' || self.mode != 'Disabled' || oldSelf.plaintext ==
                         'Allowed'
-                    - message: "missing reference: secretName"
+                    - message: secretName is required with mode Secret
                       rule: self.mode != 'Secret' || has(self.secretName)
-                    - message: "missing reference: issuerRef"
+                    - message: issuerRef is required with mode CertManager
                       rule: self.mode != 'CertManager' || has(self.issuerRef)
                     - message: >-
                         secretName and caSecretName need mode Secret or CertManager, issuerRef needs
@@ -4791,9 +4797,9 @@ spec:
                       rule: >-
                         self.mode == oldSelf.mode || (self.mode != 'Disabled' && oldSelf.mode !=
                         'Disabled')
-                    - message: "missing reference: secretName"
+                    - message: secretName is required with mode Secret
                       rule: self.mode != 'Secret' || has(self.secretName)
-                    - message: "missing reference: issuerRef"
+                    - message: issuerRef is required with mode CertManager
                       rule: self.mode != 'CertManager' || has(self.issuerRef)
                     - message: >-
                         secretName and caSecretName need mode Secret or CertManager, issuerRef needs
@@ -5518,7 +5524,7 @@ spec:
         title: KvCluster
         type: object
         x-kubernetes-validations:
-        - message: "metadata.name is too long: at most 45 characters are allowed, because labels of the pods contain it"
+        - message: "metadata.name is too long: at most 45 characters are allowed, because pod labels contain it"
           optionalOldSelf: true
           rule: oldSelf.hasValue() || size(self.metadata.name) <= 45
         - message: >-
@@ -5532,13 +5538,17 @@ spec:
             quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status)
             && has(self.status.storage) && has(self.status.storage.capacity) &&
             quantity(self.spec.storage.size).compareTo(quantity(self.status.storage.capacity)) >= 0)
-        - message: size is frozen while hibernating
+        - message: spec.replicas cannot be changed while the cluster is hibernating
           rule: >-
             self.spec.replicas == oldSelf.spec.replicas || !(self.spec.hibernate ||
             oldSelf.spec.hibernate)
-        - message: a scale is in flight; only back to its start is allowed
+        - message: >-
+            scaling is in progress; until it finishes, spec.replicas cannot be reversed
+            past status.operation.fromReplicas
           rule: "self.spec.replicas == oldSelf.spec.replicas || !has(self.status) || !has(self.status.operation) || !(self.status.operation.type in ['ScaleUp','ScaleDown']) || (self.status.operation.type == 'ScaleUp' ? self.spec.replicas >= self.status.operation.fromReplicas : self.spec.replicas <= self.status.operation.fromReplicas)"
-        - message: one minor at a time, from the feature version
+        - message: >-
+            spec.version must be the feature version or the next minor version; upgrade one
+            minor at a time
           rule: >-
             self.spec.version == oldSelf.spec.version || !has(self.status) ||
             !has(self.status.version) || !has(self.status.version.feature) ||
@@ -5551,7 +5561,8 @@ spec:
           rule: >-
             oldSelf.hasValue() || !has(self.spec.clientSecrets) ||
             self.spec.clientSecrets.all(s, s.format == 'ClusterAPI' ||
-            ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, !s.name.endsWith('-' + own) || s.name.substring(0, size(s.name) - size(own) - 1) != self.metadata.name))
+            ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, !s.name.endsWith('-' + own) ||
+            s.name.substring(0, size(s.name) - size(own) - 1) != self.metadata.name))
     selectableFields:
     - jsonPath: .spec.version
     served: true

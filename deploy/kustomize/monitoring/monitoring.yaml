@@ -1,5 +1,5 @@
-# Scraping and alerts, for the Prometheus operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 428ca471e4a239d1. Do not edit.
+# Scrape targets and alerts for the Prometheus Operator.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6934e4ba65f38a8. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -79,11 +79,11 @@ spec:
       rules:
       - alert: QuorateMemberDown
         annotations:
-          description: Prometheus has not reached {{ $labels.pod }} for 10 minutes. The
-            cluster serves as long as a majority is up.
+          description: Prometheus has been unable to scrape {{ $labels.pod }} for 10 minutes.
+            The cluster keeps serving while a majority is up.
           runbook_url: docs/runbook.md#quoratememberdown
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} cannot be scraped.
+            }} is down.
         expr: |
           up{job="quorate-member"} == 0
         for: 10m
@@ -91,8 +91,8 @@ spec:
           severity: warning
       - alert: QuorateInsufficientMembers
         annotations:
-          description: Only {{ $value }} members are up. Without a majority nothing can
-            be written, and linearizable reads fail.
+          description: The number of members that are up is {{ $value }}. Writes and linearizable
+            reads fail until a majority is back.
           runbook_url: docs/runbook.md#quorateinsufficientmembers
           summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{
             $labels.cluster }} are up.
@@ -104,11 +104,10 @@ spec:
           severity: critical
       - alert: QuorateNoLeader
         annotations:
-          description: There has been no leader for a minute. Nothing can be written,
-            and linearizable reads fail.
+          description: No reachable member has had a leader for one minute. Writes and
+            linearizable reads fail. Check the members and the network between them.
           runbook_url: docs/runbook.md#quoratenoleader
-          summary: No member of {{ $labels.namespace }}/{{ $labels.cluster }} knows a
-            leader.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no leader.'
         expr: |
           max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 0
         for: 1m
@@ -116,11 +115,11 @@ spec:
           severity: critical
       - alert: QuorateMemberIsolated
         annotations:
-          description: The member runs and is cut off from the others, or was removed.
+          description: The member cannot reach its peers, or it was removed from the cluster.
             Its clients get errors.
           runbook_url: docs/runbook.md#quoratememberisolated
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} knows no leader; others do.
+            }} has no leader, but other members do.
         expr: |
           etcd_server_has_leader{job="quorate-member"} == 0
             and on (namespace, cluster)
@@ -130,11 +129,12 @@ spec:
           severity: warning
       - alert: QuorateLeaderFlapping
         annotations:
-          description: '{{ $value | humanize }} changes of the leader in 15 minutes. Each
-            stops writes for about one election timeout.'
+          description: The leader has changed {{ $value | humanize }} times in 15 minutes.
+            Each election blocks writes briefly. Check disk latency, CPU throttling and
+            the network.
           runbook_url: docs/runbook.md#quorateleaderflapping
-          summary: The leader of {{ $labels.namespace }}/{{ $labels.cluster }} changes
-            too often.
+          summary: The leader of {{ $labels.namespace }}/{{ $labels.cluster }} is changing
+            frequently.
         expr: |
           max by (namespace, cluster) (increase(etcd_server_leader_changes_seen_total{job="quorate-member"}[15m])) >= 4
         for: 5m
@@ -142,10 +142,11 @@ spec:
           severity: warning
       - alert: QuorateMemberRestarting
         annotations:
-          description: The process began {{ $value | humanize }} times in 30 minutes.
+          description: It has restarted {{ $value | humanize }} times in 30 minutes. Check
+            the termination reason and the previous log of its pod.
           runbook_url: docs/runbook.md#quoratememberrestarting
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} restarts again and again.
+            }} is restarting repeatedly.
         expr: |
           changes(process_start_time_seconds{job="quorate-member"}[30m]) >= 3
         labels:
@@ -154,11 +155,11 @@ spec:
       rules:
       - alert: QuorateRequestsFailing
         annotations:
-          description: More than 1 % of {{ $labels.grpc_service }}/{{ $labels.grpc_method
-            }} have failed for 10 minutes.
+          description: More than 1% of {{ $labels.grpc_service }}/{{ $labels.grpc_method
+            }} calls have failed with a server error for 10 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
-          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} fail
-            on {{ $labels.namespace }}/{{ $labels.cluster }}.'
+          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls
+            to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
@@ -172,11 +173,11 @@ spec:
           severity: warning
       - alert: QuorateRequestsFailingBadly
         annotations:
-          description: More than 5 % of {{ $labels.grpc_service }}/{{ $labels.grpc_method
-            }} have failed for 5 minutes.
+          description: More than 5% of {{ $labels.grpc_service }}/{{ $labels.grpc_method
+            }} calls have failed with a server error for 5 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
-          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} fail
-            on {{ $labels.namespace }}/{{ $labels.cluster }}.'
+          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls
+            to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
@@ -190,11 +191,11 @@ spec:
           severity: critical
       - alert: QuorateRequestsSlow
         annotations:
-          description: The slowest hundredth of {{ $labels.type }} has taken {{ $value
-            | humanizeDuration }} or longer for 10 minutes.
+          description: The 99th percentile latency is {{ $value | humanizeDuration }}.
+            Check disk latency, CPU and replication lag.
           runbook_url: docs/runbook.md#quoraterequestsslow
-          summary: '{{ $labels.type }} is slow on {{ $labels.namespace }}/{{ $labels.cluster
-            }}.'
+          summary: '{{ $labels.type }} requests to {{ $labels.namespace }}/{{ $labels.cluster
+            }} are slow.'
         expr: |
           histogram_quantile(0.99,
             sum by (namespace, cluster, type, le) (rate(etcd_server_request_duration_seconds_bucket{job="quorate-member"}[5m]))
@@ -204,10 +205,11 @@ spec:
           severity: warning
       - alert: QuorateProposalsFailing
         annotations:
-          description: '{{ $value | humanize }} proposals per second time out or are refused.'
+          description: '{{ $value | humanize }} proposals per second time out or are rejected.
+            Check the leader and disk latency.'
           runbook_url: docs/runbook.md#quorateproposalsfailing
-          summary: Writes fail on {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }}.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} is failing to commit writes.
         expr: |
           rate(etcd_server_proposals_failed_total{job="quorate-member"}[15m]) > 5
         for: 15m
@@ -215,11 +217,12 @@ spec:
           severity: warning
       - alert: QuorateOverloaded
         annotations:
-          description: '{{ $value | humanize }} requests per second are refused because
-            too many are under way.'
+          description: It rejects {{ $value | humanize }} requests per second because
+            too many are in progress. Spread the clients over the members, or reduce the
+            load.
           runbook_url: docs/runbook.md#quorateoverloaded
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} refuses requests.
+            }} is overloaded.
         expr: |
           rate(quorate_server_refused_overload_total{job="quorate-member"}[5m]) > 1
         for: 10m
@@ -229,11 +232,11 @@ spec:
       rules:
       - alert: QuorateApplyBehind
         annotations:
-          description: It knows {{ $value }} committed entries that it has not applied.
-            Its reads wait or are old.
+          description: '{{ $value }} committed entries are waiting to be applied, so its
+            reads are delayed or stale. Check its CPU.'
           runbook_url: docs/runbook.md#quorateapplybehind
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} applies too slowly.
+            }} is slow to apply committed entries.
         expr: |
           etcd_server_proposals_committed_total{job="quorate-member"}
             - etcd_server_proposals_applied_total{job="quorate-member"} > 5000
@@ -242,11 +245,11 @@ spec:
           severity: warning
       - alert: QuoratePeerBehind
         annotations:
-          description: It lacks {{ $value }} entries of the log. While it lags, the cluster
-            tolerates one failure fewer.
+          description: It is {{ $value }} log entries behind. Until it catches up, the
+            cluster tolerates one failure fewer.
           runbook_url: docs/runbook.md#quoratepeerbehind
           summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} does not catch up.
+            }} is lagging behind the leader.
         expr: |
           max by (namespace, cluster) (quorate_raft_last_index{job="quorate-member"})
             - on (namespace, cluster) group_right ()
@@ -258,11 +261,11 @@ spec:
       rules:
       - alert: QuorateDiskSlow
         annotations:
-          description: The slowest hundredth of the log's syncs has taken {{ $value |
-            humanizeDuration }} or longer for 10 minutes.
+          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration
+            }}. Every write waits for a sync on a majority of the members.
           runbook_url: docs/runbook.md#quoratediskslow
-          summary: The disk of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is slow.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} has a slow disk.
         expr: |
           histogram_quantile(0.99,
             sum by (namespace, cluster, pod, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member"}[5m]))
@@ -272,11 +275,12 @@ spec:
           severity: warning
       - alert: QuorateDiskStalled
         annotations:
-          description: The slowest hundredth of the log's syncs has taken {{ $value |
-            humanizeDuration }} or longer for 10 minutes, about an election timeout.
+          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration
+            }}, which exceeds the default election timeout. Move the member to a faster
+            disk.
           runbook_url: docs/runbook.md#quoratediskslow
-          summary: The disk of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is too slow to take part.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} has a very slow disk.
         expr: |
           histogram_quantile(0.99,
             sum by (namespace, cluster, pod, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member"}[5m]))
@@ -286,37 +290,37 @@ spec:
           severity: critical
       - alert: QuorateQuotaNearlyUsed
         annotations:
-          description: At 100 % writes are refused with NOSPACE until history is compacted
-            or the quota is raised.
+          description: When the data in use reaches the quota, writes are rejected with
+            NOSPACE. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }}
-            uses {{ $value | humanizePercentage }} of its quota.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} uses {{ $value | humanizePercentage }} of its quota.
         expr: |
-          etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}
+          etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}
             / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
         for: 10m
         labels:
           severity: critical
       - alert: QuorateQuotaSoonUsed
         annotations:
-          description: By the growth of the last four hours the history will be {{ $value
-            | humanize1024 }}B, above the quota.
+          description: At the current growth rate, the data size will be {{ $value | humanize1024
+            }}B in four hours. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }}
-            will reach its quota within four hours.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} will reach its quota within four hours.
         expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}[4h], 4 * 3600)
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
             > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
         for: 10m
         labels:
           severity: warning
       - alert: QuorateVolumeFull
         annotations:
-          description: Only {{ $value | humanize1024 }}B are free. The member refuses
-            writes with NOSPACE until there is more room; reads and deletions go on.
+          description: Only {{ $value | humanize1024 }}B is free. The member rejects writes
+            with NOSPACE, and still serves reads and deletes. Expand the volume.
           runbook_url: docs/runbook.md#quoratevolumefull
-          summary: The volume of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is full.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} has a full volume.
         expr: |
           quorate_volume_free_bytes{job="quorate-member"}
             < quorate_volume_reserve_bytes{job="quorate-member"}
@@ -325,11 +329,11 @@ spec:
           severity: critical
       - alert: QuorateVolumeNearlyFull
         annotations:
-          description: '{{ $value | humanize1024 }}B are free. When half of that is gone,
-            the member refuses writes with NOSPACE.'
+          description: Only {{ $value | humanize1024 }}B is free, which is less than twice
+            the reserve. Expand the volume before the member rejects writes with NOSPACE.
           runbook_url: docs/runbook.md#quoratevolumefull
-          summary: The volume of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
-            }} is nearly full.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} has a nearly full volume.
         expr: |
           quorate_volume_free_bytes{job="quorate-member"}
             < 2 * quorate_volume_reserve_bytes{job="quorate-member"}
@@ -338,11 +342,11 @@ spec:
           severity: warning
       - alert: QuorateHistoryDamaged
         annotations:
-          description: The member has found damage on its disk and could not replace it
-            from the leader for 30 minutes. It refuses to serve what is damaged.
+          description: The member has been unable to repair its history from the leader
+            for 30 minutes. Requests that need the damaged data fail. Check its log.
           runbook_url: docs/runbook.md#quoratehistorydamaged
-          summary: The stored history of {{ $labels.pod }} of {{ $labels.namespace }}/{{
-            $labels.cluster }} is damaged.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} has damaged data on disk.
         expr: |
           quorate_history_damaged{job="quorate-member"} == 1
         for: 30m
@@ -350,11 +354,11 @@ spec:
           severity: critical
       - alert: QuorateFilesRunOut
         annotations:
-          description: Connections and files share the limit. When it is reached, new
-            clients are refused.
+          description: Each client connection uses a file descriptor. Check for a client
+            that leaks connections.
           runbook_url: docs/runbook.md#quoratefilesrunout
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }}
-            uses {{ $value | humanizePercentage }} of its file descriptors.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} uses {{ $value | humanizePercentage }} of its file descriptors.
         expr: |
           process_open_fds{job="quorate-member"} / process_max_fds{job="quorate-member"} > 0.8
         for: 10m
@@ -364,8 +368,8 @@ spec:
       rules:
       - alert: QuorateQuorumLost
         annotations:
-          description: Fewer than a majority of the voters are healthy. Nothing can be
-            written, and the operator changes nothing until a majority is back.
+          description: Fewer than a majority of the voters are healthy, so writes and
+            linearizable reads fail. Bring the members back, and do not delete any PVC.
           runbook_url: docs/runbook.md#quoratequorumlost
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has lost its quorum.'
         expr: |
@@ -376,11 +380,11 @@ spec:
           severity: critical
       - alert: QuorateNotAvailable
         annotations:
-          description: The condition Available is False. `kubectl describe kvc {{ $labels.cluster
-            }} -n {{ $labels.namespace }}` says why.
+          description: The condition Available is False. Run `kubectl describe kvc {{
+            $labels.cluster }} -n {{ $labels.namespace }}` to see the cause.
           runbook_url: docs/runbook.md#quoratenotavailable
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has not served for 10
-            minutes.'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has been unavailable
+            for 10 minutes.'
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_available) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
@@ -389,11 +393,11 @@ spec:
           severity: critical
       - alert: QuorateMembersNotReady
         annotations:
-          description: The cluster may serve, and tolerates fewer failures than its size
-            says.
+          description: The number of ready members is {{ $value }}, which is below spec.replicas.
+            The cluster may still serve, but it tolerates fewer failures.
           runbook_url: docs/runbook.md#quoratemembersnotready
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value }} ready
-            members, fewer than wanted.'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has members that are
+            not ready.'
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
@@ -403,10 +407,10 @@ spec:
           severity: warning
       - alert: QuorateLearnerStuck
         annotations:
-          description: It does not catch up with the leader, or the operator waits for
-            a quorum before it promotes.
+          description: The new member is not catching up with the leader, or the operator
+            is waiting for a healthy quorum.
           runbook_url: docs/runbook.md#quoratelearnerstuck
-          summary: A new member of {{ $labels.namespace }}/{{ $labels.cluster }} has not
+          summary: A learner of {{ $labels.namespace }}/{{ $labels.cluster }} has not
             been promoted for 20 minutes.
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_learners) > 0
@@ -415,11 +419,10 @@ spec:
           severity: warning
       - alert: QuorateOperationStalled
         annotations:
-          description: The operator waits for something. The condition Reconciling names
-            it.
+          description: The condition Reconciling shows what the operator is waiting for.
           runbook_url: docs/runbook.md#quorateoperationstalled
-          summary: '{{ $labels.type }} of {{ $labels.namespace }}/{{ $labels.cluster }}
-            has been under way for {{ $value | humanizeDuration }}.'
+          summary: The {{ $labels.type }} operation on {{ $labels.namespace }}/{{ $labels.cluster
+            }} has been in progress for {{ $value | humanizeDuration }}.
         expr: |
           max by (namespace, cluster, type) (quorate_operator_cluster_operation_age_seconds{type!="Hibernate"}) > 1800
         for: 1m
@@ -427,21 +430,22 @@ spec:
           severity: warning
       - alert: QuorateForeignData
         annotations:
-          description: The operator has stopped changing this cluster so that no data
-            is mixed or overwritten.
+          description: The operator has stopped changing this cluster, so that no data
+            is mixed or overwritten. The condition Ready names the pod.
           runbook_url: docs/runbook.md#quorateforeigndata
-          summary: A member or volume of {{ $labels.namespace }}/{{ $labels.cluster }}
-            belongs to another cluster.
+          summary: A member or PVC of {{ $labels.namespace }}/{{ $labels.cluster }} belongs
+            to another cluster.
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="Ready", reason="ClusterIDMismatch"}) == 1
         labels:
           severity: critical
       - alert: QuorateStorageNotReady
         annotations:
-          description: The condition StorageReady names the pod and the reason.
+          description: A volume is missing, full or different from the spec. The condition
+            StorageReady names the pod and the cause.
           runbook_url: docs/runbook.md#quoratestoragenotready
-          summary: A volume of {{ $labels.namespace }}/{{ $labels.cluster }} is not what
-            it should be.
+          summary: The storage of {{ $labels.namespace }}/{{ $labels.cluster }} is not
+            ready.
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="StorageReady", status="False"}) == 1
         for: 10m
@@ -449,11 +453,11 @@ spec:
           severity: warning
       - alert: QuorateStalled
         annotations:
-          description: The operator cannot go on by itself. The condition Stalled says
-            what is in the way.
+          description: The operator cannot continue without your intervention. The condition
+            Stalled says what to do.
           runbook_url: docs/runbook.md#quoratestalled
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} waits for somebody:
-            {{ $labels.reason }}.'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} is stalled with the
+            reason {{ $labels.reason }}.'
         expr: |
           max by (namespace, cluster, reason) (quorate_operator_cluster_condition{type="Stalled", status="True"}) == 1
         for: 30m
@@ -461,11 +465,11 @@ spec:
           severity: warning
       - alert: QuorateUnseen
         annotations:
-          description: They may serve all the same. The condition QuorumHealthy says what
-            could not be read.
+          description: The cluster may still be serving. The condition QuorumHealthy says
+            what failed.
           runbook_url: docs/runbook.md#quorateunseen
-          summary: The operator has not seen the members of {{ $labels.namespace }}/{{
-            $labels.cluster }} for 10 minutes.
+          summary: The operator has been unable to query the members of {{ $labels.namespace
+            }}/{{ $labels.cluster }} for 10 minutes.
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
@@ -474,10 +478,10 @@ spec:
           severity: warning
       - alert: QuorateTLSNotReady
         annotations:
-          description: The condition TLSReady says which certificate or member is concerned.
+          description: Traffic is not encrypted as the spec requires, or a certificate
+            is missing, invalid or about to expire. See the condition TLSReady.
           runbook_url: docs/runbook.md#quoratetlsnotready
-          summary: The encryption of {{ $labels.namespace }}/{{ $labels.cluster }} is
-            not what its spec asks for.
+          summary: TLS is not ready on {{ $labels.namespace }}/{{ $labels.cluster }}.
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_tls_ready) == 0
         for: 15m
@@ -485,10 +489,10 @@ spec:
           severity: warning
       - alert: QuorateCertificateExpires
         annotations:
-          description: It should have been renewed long before. The condition TLSReady
-            says what is in the way.
+          description: The certificate has not been renewed. The condition TLSReady says
+            why.
           runbook_url: docs/runbook.md#quoratecertificateexpires
-          summary: The certificate {{ $labels.certificate }} of {{ $labels.namespace }}/{{
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{
             $labels.cluster }} expires in {{ $value | humanizeDuration }}.
         expr: |
           min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 7 * 86400
@@ -497,10 +501,10 @@ spec:
           severity: warning
       - alert: QuorateCertificateExpiresSoon
         annotations:
-          description: When it has expired, members or clients refuse each other. The
-            condition TLSReady says what is in the way.
+          description: After it expires, new connections fail. The condition TLSReady
+            says why it has not been renewed.
           runbook_url: docs/runbook.md#quoratecertificateexpires
-          summary: The certificate {{ $labels.certificate }} of {{ $labels.namespace }}/{{
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{
             $labels.cluster }} expires in {{ $value | humanizeDuration }}.
         expr: |
           min by (namespace, cluster, certificate) (quorate_operator_cluster_certificate_expiry_seconds) < 86400
@@ -509,11 +513,12 @@ spec:
           severity: critical
       - alert: QuorateVersionSkew
         annotations:
-          description: A rolling update is stuck or waits for somebody. The condition
-            Ready says which.
+          description: The number of voters with an outdated version or pod template is
+            {{ $value }}. The rolling update is stalled, paused or manual. See the condition
+            Ready.
           runbook_url: docs/runbook.md#quorateversionskew
-          summary: '{{ $value }} members of {{ $labels.namespace }}/{{ $labels.cluster
-            }} have not had the newest template for an hour.'
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has had outdated members
+            for one hour.'
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_version_skew) > 0
         for: 1h
@@ -523,10 +528,10 @@ spec:
       rules:
       - alert: QuorateOperatorDown
         annotations:
-          description: Clusters go on serving. Nobody replaces lost members, scales or
-            updates until the operator is back.
+          description: Clusters keep serving, but scaling, updates, member replacement
+            and certificate renewal have stopped.
           runbook_url: docs/runbook.md#quorateoperatordown
-          summary: No Quorate operator is running.
+          summary: The Quorate operator is down.
         expr: |
           absent(up{job="quorate-operator"} == 1)
         for: 10m
@@ -534,10 +539,10 @@ spec:
           severity: critical
       - alert: QuorateOperatorNotLeading
         annotations:
-          description: Nothing is reconciled. The Lease cannot be written, or another
-            installation holds it.
+          description: No cluster is reconciled. The operator cannot update the Lease,
+            or another installation holds it.
           runbook_url: docs/runbook.md#quorateoperatornotleading
-          summary: Quorate operators run and none of them holds the Lease.
+          summary: No Quorate operator holds the leader election Lease.
         expr: |
           max(quorate_operator_leader) == 0
         for: 10m
@@ -545,10 +550,10 @@ spec:
           severity: warning
       - alert: QuorateReconcileErrors
         annotations:
-          description: '{{ $value | humanize }} passes per second end with an error of
-            this category.'
+          description: '{{ $value | humanize }} reconciliations per second fail with an
+            error of this category. Check the operator log.'
           runbook_url: docs/runbook.md#quoratereconcileerrors
-          summary: The Quorate operator fails with {{ $labels.category }}.
+          summary: The Quorate operator is failing with {{ $labels.category }} errors.
         expr: |
           sum by (category) (rate(quorate_operator_reconcile_errors_total[5m])) > 0.05
         for: 15m
@@ -556,8 +561,8 @@ spec:
           severity: warning
       - alert: QuorateReconcileSlow
         annotations:
-          description: A tenth of its passes takes {{ $value | humanizeDuration }} or
-            longer. Members or the Kubernetes API answer late.
+          description: The 90th percentile reconcile duration is {{ $value | humanizeDuration
+            }}. Check for unresponsive members or a slow Kubernetes API server.
           runbook_url: docs/runbook.md#quoratereconcileslow
           summary: The Quorate operator is slow.
         expr: |

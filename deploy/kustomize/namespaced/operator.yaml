@@ -1,11 +1,11 @@
-# The operator for the KvClusters of its own namespace, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 428ca471e4a239d1. Do not edit.
+# The operator for its own namespace only, with Roles instead of ClusterRoles.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6934e4ba65f38a8. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: quorate-system
   labels:
-    # The operator keeps to the strictest profile.
+    # The operator meets the strictest Pod Security Standard.
     pod-security.kubernetes.io/enforce: restricted
 ---
 apiVersion: v1
@@ -185,12 +185,12 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: quorate-operator
-        app.kubernetes.io/instance: quorate
-        app.kubernetes.io/part-of: quorate
-        app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/component: operator
+        app.kubernetes.io/instance: quorate
+        app.kubernetes.io/managed-by: kubectl
+        app.kubernetes.io/name: quorate-operator
+        app.kubernetes.io/part-of: quorate
+        app.kubernetes.io/version: 0.1.1
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:

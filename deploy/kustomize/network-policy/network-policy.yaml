@@ -1,5 +1,5 @@
-# What the operator may reach and who may reach it.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 428ca471e4a239d1. Do not edit.
+# The NetworkPolicy for traffic to and from the operator.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6934e4ba65f38a8. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -23,10 +23,12 @@ spec:
     - ports:
         - port: http
   egress:
-    # Names.
+    # DNS. On OpenShift its pods listen on port 5353.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
     # The Kubernetes API. It is no pod, so no selector can name it.
     - ports:
         - port: 443

@@ -1,11 +1,11 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 428ca471e4a239d1. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6934e4ba65f38a8. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: quorate-system
   labels:
-    # The operator keeps to the strictest profile.
+    # The operator meets the strictest Pod Security Standard.
     pod-security.kubernetes.io/enforce: restricted
 ---
 apiVersion: v1
@@ -142,7 +142,10 @@ metadata:
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [""]
-    resources: [nodes, persistentvolumes]
+    resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
@@ -278,12 +281,12 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: quorate-operator
-        app.kubernetes.io/instance: quorate
-        app.kubernetes.io/part-of: quorate
-        app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/component: operator
+        app.kubernetes.io/instance: quorate
+        app.kubernetes.io/managed-by: kubectl
+        app.kubernetes.io/name: quorate-operator
+        app.kubernetes.io/part-of: quorate
+        app.kubernetes.io/version: 0.1.1
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -346,7 +349,7 @@ spec:
               cpu: 50m
               memory: 64Mi
 ---
-# Things that are allowed and that people regret: said at once, where they are typed.
+# Warns in `kubectl apply` about settings that are valid but risky.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -359,7 +362,7 @@ metadata:
     app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 spec:
-  # Advice must not stand in anybody's way.
+  # A warning must never block a request.
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
@@ -373,11 +376,11 @@ spec:
         "spec.replicas: " + string(object.spec.replicas) + " members tolerate no more failures than "
         + string(object.spec.replicas - 1) + "; use an odd number"
     - expression: object.spec.storage.whenDeleted != 'Delete'
-      message: "spec.storage.whenDeleted: Delete: the data goes when this object is deleted"
+      message: "spec.storage.whenDeleted is Delete, so deleting this KvCluster also deletes its data"
     - expression: object.spec.tls.client.mode != 'Disabled'
-      message: "spec.tls.client.mode: Disabled: clients and members talk in the clear"
+      message: "spec.tls.client.mode is Disabled, so client traffic is not encrypted"
     - expression: object.spec.tls.peer.mode != 'Disabled'
-      message: "spec.tls.peer.mode: Disabled: members talk to each other in the clear"
+      message: "spec.tls.peer.mode is Disabled, so traffic between members is not encrypted"
     - expression: "!has(object.spec.repair.corruptMember)"
       message: "spec.repair.corruptMember is deprecated and ignored: remove it"
 ---

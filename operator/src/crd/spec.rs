@@ -219,7 +219,7 @@ pub struct KvClusterSpec {
     /// when its object is deleted.
     #[serde(default)]
     pub paused: bool,
-    /// Stop all members and keep their volumes. `replicas` cannot be changed meanwhile.
+    /// Stop all members and keep their volumes. `replicas` cannot be changed in that state.
     #[serde(default)]
     pub hibernate: bool,
     /// DNS domain of the Kubernetes cluster, as in `cluster.local`. Immutable. Default: none;

@@ -205,7 +205,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {auth: {enabled: false, roles: [{name: a, permissions: [{access: Read}]}]}}",
-            "spec.auth.roles[0].permissions[0]: exactly one of key, prefix",
+            "spec.auth.roles[0].permissions[0]: set exactly one of key, prefix",
         ),
         (
             "spec: {backup: {schedule: '0 3 * * *', onDelete: true}}",
@@ -241,7 +241,7 @@ fn manifest_errors_name_the_place_and_the_remedy() {
         ),
         (
             "spec: {tls: {peer: {mode: Secret}}}",
-            "spec.tls.peer.secretName: is needed",
+            "spec.tls.peer.secretName: is required",
         ),
         (
             "spec: {bootstrap: {}}",
@@ -272,7 +272,7 @@ fn cluster_names_that_kubernetes_would_refuse_are_refused() {
         ),
         ("a.b", "`a.b` cannot be the name of a Service"),
         ("a-", "`a-` cannot be the name of a Service"),
-        (&"a".repeat(46), "has 46 characters; 45 are allowed"),
+        (&"a".repeat(46), "has 46 characters; at most 45 are allowed"),
     ] {
         let text = HEAD.replace("{name: a}", &format!("{{name: {name}}}")) + "spec: {}\n";
         let error = check(&text).expect_err(name);

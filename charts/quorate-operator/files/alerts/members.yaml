@@ -1,7 +1,7 @@
-# Alerts from what the members say about themselves. Plain Prometheus rules: load the file as it is, or
-# let the chart make a PrometheusRule of it. Members are scraped with job="quorate-member" and the labels
-# namespace, cluster and pod (the chart's PodMonitor sets them); members outside Kubernetes get the same
-# labels from the scrape configuration. Tests: deploy/alerts/tests.
+# Alerts on the members' metrics. Load this file as Prometheus rules, or let the chart create a
+# PrometheusRule from it. Members must be scraped with job="quorate-member" and the labels namespace,
+# cluster and pod. The chart's PodMonitor sets them. Outside Kubernetes, set them in the scrape
+# configuration. The tests are in deploy/alerts/tests.
 groups:
   - name: quorate-members
     rules:
@@ -12,8 +12,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} cannot be scraped.
-          description: Prometheus has not reached {{ $labels.pod }} for 10 minutes. The cluster serves as long as a majority is up.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is down.
+          description: Prometheus has been unable to scrape {{ $labels.pod }} for 10 minutes. The cluster keeps serving while a majority is up.
           runbook_url: docs/runbook.md#quoratememberdown
       - alert: QuorateInsufficientMembers
         expr: |
@@ -24,7 +24,7 @@ groups:
           severity: critical
         annotations:
           summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{ $labels.cluster }} are up.
-          description: Only {{ $value }} members are up. Without a majority nothing can be written, and linearizable reads fail.
+          description: The number of members that are up is {{ $value }}. Writes and linearizable reads fail until a majority is back.
           runbook_url: docs/runbook.md#quorateinsufficientmembers
       - alert: QuorateNoLeader
         expr: |
@@ -33,8 +33,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No member of {{ $labels.namespace }}/{{ $labels.cluster }} knows a leader.
-          description: There has been no leader for a minute. Nothing can be written, and linearizable reads fail.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no leader.'
+          description: No reachable member has had a leader for one minute. Writes and linearizable reads fail. Check the members and the network between them.
           runbook_url: docs/runbook.md#quoratenoleader
       - alert: QuorateMemberIsolated
         expr: |
@@ -45,8 +45,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} knows no leader; others do.
-          description: The member runs and is cut off from the others, or was removed. Its clients get errors.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no leader, but other members do.
+          description: The member cannot reach its peers, or it was removed from the cluster. Its clients get errors.
           runbook_url: docs/runbook.md#quoratememberisolated
       - alert: QuorateLeaderFlapping
         expr: |
@@ -55,8 +55,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The leader of {{ $labels.namespace }}/{{ $labels.cluster }} changes too often.
-          description: '{{ $value | humanize }} changes of the leader in 15 minutes. Each stops writes for about one election timeout.'
+          summary: The leader of {{ $labels.namespace }}/{{ $labels.cluster }} is changing frequently.
+          description: The leader has changed {{ $value | humanize }} times in 15 minutes. Each election blocks writes briefly. Check disk latency, CPU throttling and the network.
           runbook_url: docs/runbook.md#quorateleaderflapping
       - alert: QuorateMemberRestarting
         expr: |
@@ -64,8 +64,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} restarts again and again.
-          description: The process began {{ $value | humanize }} times in 30 minutes.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is restarting repeatedly.
+          description: It has restarted {{ $value | humanize }} times in 30 minutes. Check the termination reason and the previous log of its pod.
           runbook_url: docs/runbook.md#quoratememberrestarting
   - name: quorate-requests
     rules:
@@ -82,8 +82,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} fail on {{ $labels.namespace }}/{{ $labels.cluster }}.'
-          description: More than 1 % of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} have failed for 10 minutes.
+          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
+          description: More than 1% of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} calls have failed with a server error for 10 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
       - alert: QuorateRequestsFailingBadly
         expr: |
@@ -98,8 +98,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} fail on {{ $labels.namespace }}/{{ $labels.cluster }}.'
-          description: More than 5 % of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} have failed for 5 minutes.
+          summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
+          description: More than 5% of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} calls have failed with a server error for 5 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
       - alert: QuorateRequestsSlow
         expr: |
@@ -110,8 +110,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.type }} is slow on {{ $labels.namespace }}/{{ $labels.cluster }}.'
-          description: The slowest hundredth of {{ $labels.type }} has taken {{ $value | humanizeDuration }} or longer for 10 minutes.
+          summary: '{{ $labels.type }} requests to {{ $labels.namespace }}/{{ $labels.cluster }} are slow.'
+          description: The 99th percentile latency is {{ $value | humanizeDuration }}. Check disk latency, CPU and replication lag.
           runbook_url: docs/runbook.md#quoraterequestsslow
       - alert: QuorateProposalsFailing
         expr: |
@@ -120,8 +120,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Writes fail on {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }}.
-          description: '{{ $value | humanize }} proposals per second time out or are refused.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is failing to commit writes.
+          description: '{{ $value | humanize }} proposals per second time out or are rejected. Check the leader and disk latency.'
           runbook_url: docs/runbook.md#quorateproposalsfailing
       - alert: QuorateOverloaded
         expr: |
@@ -130,8 +130,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} refuses requests.
-          description: '{{ $value | humanize }} requests per second are refused because too many are under way.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is overloaded.
+          description: It rejects {{ $value | humanize }} requests per second because too many are in progress. Spread the clients over the members, or reduce the load.
           runbook_url: docs/runbook.md#quorateoverloaded
   - name: quorate-replication
     rules:
@@ -143,8 +143,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} applies too slowly.
-          description: It knows {{ $value }} committed entries that it has not applied. Its reads wait or are old.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is slow to apply committed entries.
+          description: '{{ $value }} committed entries are waiting to be applied, so its reads are delayed or stale. Check its CPU.'
           runbook_url: docs/runbook.md#quorateapplybehind
       - alert: QuoratePeerBehind
         expr: |
@@ -155,8 +155,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not catch up.
-          description: It lacks {{ $value }} entries of the log. While it lags, the cluster tolerates one failure fewer.
+          summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster }} is lagging behind the leader.
+          description: It is {{ $value }} log entries behind. Until it catches up, the cluster tolerates one failure fewer.
           runbook_url: docs/runbook.md#quoratepeerbehind
   - name: quorate-resources
     rules:
@@ -169,8 +169,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The disk of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is slow.
-          description: The slowest hundredth of the log's syncs has taken {{ $value | humanizeDuration }} or longer for 10 minutes.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a slow disk.
+          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}. Every write waits for a sync on a majority of the members.
           runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateDiskStalled
         expr: |
@@ -181,30 +181,30 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The disk of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is too slow to take part.
-          description: The slowest hundredth of the log's syncs has taken {{ $value | humanizeDuration }} or longer for 10 minutes, about an election timeout.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a very slow disk.
+          description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}, which exceeds the default election timeout. Move the member to a faster disk.
           runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateQuotaNearlyUsed
         expr: |
-          etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}
+          etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}
             / (etcd_server_quota_backend_bytes{job="quorate-member"} > 0) > 0.95
         for: 10m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.'
-          description: At 100 % writes are refused with NOSPACE until history is compacted or the quota is raised.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.
+          description: When the data in use reaches the quota, writes are rejected with NOSPACE. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
       - alert: QuorateQuotaSoonUsed
         expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_bytes{job="quorate-member"}[4h], 4 * 3600)
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="quorate-member"}[4h], 4 * 3600)
             > (etcd_server_quota_backend_bytes{job="quorate-member"} > 0)
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours.'
-          description: By the growth of the last four hours the history will be {{ $value | humanize1024 }}B, above the quota.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours.
+          description: At the current growth rate, the data size will be {{ $value | humanize1024 }}B in four hours. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
       - alert: QuorateVolumeFull
         expr: |
@@ -214,8 +214,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The volume of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is full.
-          description: Only {{ $value | humanize1024 }}B are free. The member refuses writes with NOSPACE until there is more room; reads and deletions go on.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a full volume.
+          description: Only {{ $value | humanize1024 }}B is free. The member rejects writes with NOSPACE, and still serves reads and deletes. Expand the volume.
           runbook_url: docs/runbook.md#quoratevolumefull
       - alert: QuorateVolumeNearlyFull
         expr: |
@@ -225,8 +225,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The volume of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is nearly full.
-          description: '{{ $value | humanize1024 }}B are free. When half of that is gone, the member refuses writes with NOSPACE.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a nearly full volume.
+          description: Only {{ $value | humanize1024 }}B is free, which is less than twice the reserve. Expand the volume before the member rejects writes with NOSPACE.
           runbook_url: docs/runbook.md#quoratevolumefull
       - alert: QuorateHistoryDamaged
         expr: |
@@ -235,8 +235,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The stored history of {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is damaged.
-          description: The member has found damage on its disk and could not replace it from the leader for 30 minutes. It refuses to serve what is damaged.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has damaged data on disk.
+          description: The member has been unable to repair its history from the leader for 30 minutes. Requests that need the damaged data fail. Check its log.
           runbook_url: docs/runbook.md#quoratehistorydamaged
       - alert: QuorateFilesRunOut
         expr: |
@@ -245,6 +245,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its file descriptors.'
-          description: Connections and files share the limit. When it is reached, new clients are refused.
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its file descriptors.
+          description: Each client connection uses a file descriptor. Check for a client that leaks connections.
           runbook_url: docs/runbook.md#quoratefilesrunout

@@ -1,8 +1,7 @@
-# Alerts from what the operator says about clusters and about itself. Plain Prometheus rules: load the
-# file as it is, or let the chart make a PrometheusRule of it. The operator is scraped with
-# job="quorate-operator" and with honor_labels, because namespace and cluster name the clusters it speaks
-# about. A hibernated cluster, whose operation Hibernate lasts until it is woken, pages nobody. Tests:
-# deploy/alerts/tests.
+# Alerts on the operator's metrics, about its clusters and about itself. Load this file as Prometheus
+# rules, or let the chart create a PrometheusRule from it. The operator must be scraped with
+# job="quorate-operator" and honor_labels, because the labels namespace and cluster identify a
+# KvCluster. A hibernated cluster raises no availability alerts. The tests are in deploy/alerts/tests.
 groups:
   - name: quorate-clusters
     rules:
@@ -15,7 +14,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has lost its quorum.'
-          description: Fewer than a majority of the voters are healthy. Nothing can be written, and the operator changes nothing until a majority is back.
+          description: Fewer than a majority of the voters are healthy, so writes and linearizable reads fail. Bring the members back, and do not delete any PVC.
           runbook_url: docs/runbook.md#quoratequorumlost
       - alert: QuorateNotAvailable
         expr: |
@@ -25,8 +24,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has not served for 10 minutes.'
-          description: The condition Available is False. `kubectl describe kvc {{ $labels.cluster }} -n {{ $labels.namespace }}` says why.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has been unavailable for 10 minutes.'
+          description: The condition Available is False. Run `kubectl describe kvc {{ $labels.cluster }} -n {{ $labels.namespace }}` to see the cause.
           runbook_url: docs/runbook.md#quoratenotavailable
       - alert: QuorateMembersNotReady
         expr: |
@@ -37,8 +36,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value }} ready members, fewer than wanted.'
-          description: The cluster may serve, and tolerates fewer failures than its size says.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has members that are not ready.'
+          description: The number of ready members is {{ $value }}, which is below spec.replicas. The cluster may still serve, but it tolerates fewer failures.
           runbook_url: docs/runbook.md#quoratemembersnotready
       - alert: QuorateLearnerStuck
         expr: |
@@ -47,8 +46,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A new member of {{ $labels.namespace }}/{{ $labels.cluster }} has not been promoted for 20 minutes.
-          description: It does not catch up with the leader, or the operator waits for a quorum before it promotes.
+          summary: A learner of {{ $labels.namespace }}/{{ $labels.cluster }} has not been promoted for 20 minutes.
+          description: The new member is not catching up with the leader, or the operator is waiting for a healthy quorum.
           runbook_url: docs/runbook.md#quoratelearnerstuck
       - alert: QuorateOperationStalled
         expr: |
@@ -57,8 +56,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.type }} of {{ $labels.namespace }}/{{ $labels.cluster }} has been under way for {{ $value | humanizeDuration }}.'
-          description: The operator waits for something. The condition Reconciling names it.
+          summary: The {{ $labels.type }} operation on {{ $labels.namespace }}/{{ $labels.cluster }} has been in progress for {{ $value | humanizeDuration }}.
+          description: The condition Reconciling shows what the operator is waiting for.
           runbook_url: docs/runbook.md#quorateoperationstalled
       - alert: QuorateForeignData
         expr: |
@@ -66,8 +65,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: A member or volume of {{ $labels.namespace }}/{{ $labels.cluster }} belongs to another cluster.
-          description: The operator has stopped changing this cluster so that no data is mixed or overwritten.
+          summary: A member or PVC of {{ $labels.namespace }}/{{ $labels.cluster }} belongs to another cluster.
+          description: The operator has stopped changing this cluster, so that no data is mixed or overwritten. The condition Ready names the pod.
           runbook_url: docs/runbook.md#quorateforeigndata
       - alert: QuorateStorageNotReady
         expr: |
@@ -76,8 +75,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A volume of {{ $labels.namespace }}/{{ $labels.cluster }} is not what it should be.
-          description: The condition StorageReady names the pod and the reason.
+          summary: The storage of {{ $labels.namespace }}/{{ $labels.cluster }} is not ready.
+          description: A volume is missing, full or different from the spec. The condition StorageReady names the pod and the cause.
           runbook_url: docs/runbook.md#quoratestoragenotready
       - alert: QuorateStalled
         expr: |
@@ -86,8 +85,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} waits for somebody: {{ $labels.reason }}.'
-          description: The operator cannot go on by itself. The condition Stalled says what is in the way.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} is stalled with the reason {{ $labels.reason }}.'
+          description: The operator cannot continue without your intervention. The condition Stalled says what to do.
           runbook_url: docs/runbook.md#quoratestalled
       - alert: QuorateUnseen
         expr: |
@@ -97,8 +96,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The operator has not seen the members of {{ $labels.namespace }}/{{ $labels.cluster }} for 10 minutes.
-          description: They may serve all the same. The condition QuorumHealthy says what could not be read.
+          summary: The operator has been unable to query the members of {{ $labels.namespace }}/{{ $labels.cluster }} for 10 minutes.
+          description: The cluster may still be serving. The condition QuorumHealthy says what failed.
           runbook_url: docs/runbook.md#quorateunseen
       - alert: QuorateTLSNotReady
         expr: |
@@ -107,8 +106,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The encryption of {{ $labels.namespace }}/{{ $labels.cluster }} is not what its spec asks for.
-          description: The condition TLSReady says which certificate or member is concerned.
+          summary: TLS is not ready on {{ $labels.namespace }}/{{ $labels.cluster }}.
+          description: Traffic is not encrypted as the spec requires, or a certificate is missing, invalid or about to expire. See the condition TLSReady.
           runbook_url: docs/runbook.md#quoratetlsnotready
       - alert: QuorateCertificateExpires
         expr: |
@@ -117,8 +116,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The certificate {{ $labels.certificate }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-          description: It should have been renewed long before. The condition TLSReady says what is in the way.
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
+          description: The certificate has not been renewed. The condition TLSReady says why.
           runbook_url: docs/runbook.md#quoratecertificateexpires
       - alert: QuorateCertificateExpiresSoon
         expr: |
@@ -127,8 +126,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The certificate {{ $labels.certificate }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
-          description: When it has expired, members or clients refuse each other. The condition TLSReady says what is in the way.
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}.
+          description: After it expires, new connections fail. The condition TLSReady says why it has not been renewed.
           runbook_url: docs/runbook.md#quoratecertificateexpires
       - alert: QuorateVersionSkew
         expr: |
@@ -137,8 +136,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value }} members of {{ $labels.namespace }}/{{ $labels.cluster }} have not had the newest template for an hour.'
-          description: A rolling update is stuck or waits for somebody. The condition Ready says which.
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has had outdated members for one hour.'
+          description: The number of voters with an outdated version or pod template is {{ $value }}. The rolling update is stalled, paused or manual. See the condition Ready.
           runbook_url: docs/runbook.md#quorateversionskew
   - name: quorate-operator
     rules:
@@ -149,8 +148,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No Quorate operator is running.
-          description: Clusters go on serving. Nobody replaces lost members, scales or updates until the operator is back.
+          summary: The Quorate operator is down.
+          description: Clusters keep serving, but scaling, updates, member replacement and certificate renewal have stopped.
           runbook_url: docs/runbook.md#quorateoperatordown
       - alert: QuorateOperatorNotLeading
         expr: |
@@ -159,8 +158,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Quorate operators run and none of them holds the Lease.
-          description: Nothing is reconciled. The Lease cannot be written, or another installation holds it.
+          summary: No Quorate operator holds the leader election Lease.
+          description: No cluster is reconciled. The operator cannot update the Lease, or another installation holds it.
           runbook_url: docs/runbook.md#quorateoperatornotleading
       - alert: QuorateReconcileErrors
         expr: |
@@ -169,8 +168,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The Quorate operator fails with {{ $labels.category }}.
-          description: '{{ $value | humanize }} passes per second end with an error of this category.'
+          summary: The Quorate operator is failing with {{ $labels.category }} errors.
+          description: '{{ $value | humanize }} reconciliations per second fail with an error of this category. Check the operator log.'
           runbook_url: docs/runbook.md#quoratereconcileerrors
       - alert: QuorateReconcileSlow
         expr: |
@@ -180,5 +179,5 @@ groups:
           severity: warning
         annotations:
           summary: The Quorate operator is slow.
-          description: A tenth of its passes takes {{ $value | humanizeDuration }} or longer. Members or the Kubernetes API answer late.
+          description: The 90th percentile reconcile duration is {{ $value | humanizeDuration }}. Check for unresponsive members or a slow Kubernetes API server.
           runbook_url: docs/runbook.md#quoratereconcileslow

@@ -480,7 +480,7 @@ async fn a_value_beyond_the_limit_is_refused_with_the_limit() {
     let reply = send(&served, "PUT", "/key/big", &body).await;
     assert_eq!(reply.status, 413, "{}", reply.body);
     assert!(
-        reply.body.contains("larger than the 589824 bytes"),
+        reply.body.contains("larger than the limit of 589824 bytes"),
         "{}",
         reply.body
     );
