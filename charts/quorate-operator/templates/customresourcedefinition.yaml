@@ -233,7 +233,9 @@ spec:
                     quorate snapshot save FILE`
                   rule: "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)"
               bootstrap:
-                description: "How the cluster is created. Exactly one field must be set. Immutable. Default: `new`."
+                description: |-
+                  How the cluster is created. Exactly one field must be set. Immutable once the cluster
+                  exists. Default: `new`.
                 nullable: true
                 properties:
                   adopt:
@@ -4558,7 +4560,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a size of at least 64Mi
+                    - message: must be a size of at least 64Mi, with a Kubernetes unit such as Gi or G
                       rule: >-
                         self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) &&
                         quantity(self).compareTo(quantity('64Mi')) >= 0

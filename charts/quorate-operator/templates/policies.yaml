@@ -62,9 +62,9 @@ spec:
         has(oldObject.metadata.annotations)
         && 'quorate.dev/allow-deletion' in oldObject.metadata.annotations
         && oldObject.metadata.annotations['quorate.dev/allow-deletion'] == 'true'
-      message: >-
-        this KvCluster is protected: run `kubectl annotate kvc NAME quorate.dev/allow-deletion=true`
-        first
+      messageExpression: >-
+        "this KvCluster is protected: run `kubectl -n " + request.namespace
+        + " annotate kvc " + oldObject.metadata.name + " quorate.dev/allow-deletion=true` first"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -45,6 +45,12 @@
           commands: ["kubectl edit kvc {name} {-n}"]
         - text: Read the log of the last run. If the member rejects its data directory, replace it.
           commands: ["kubectl quorate logs {pod} --previous {-n}", "kubectl quorate replace {pod} {-n}"]
+    - reasons: [SidecarFailed]
+      kind: Problem
+      meaning: A member is running, but a sidecar in its pod is not. The pod is not ready, so the Service sends it no clients. The operator does not replace a member for this reason.
+      remedies:
+        - text: Correct or remove the container that the message names. The operator then restarts the pod.
+          commands: ["kubectl describe pod {pod} {-n}"]
     - reasons: [PodStuckTerminating]
       kind: Problem
       meaning: A pod has not terminated, usually because its node is unreachable. Kubernetes does not start it elsewhere until the node is deleted or has the taint `node.kubernetes.io/out-of-service`.
@@ -117,7 +123,10 @@
       kind: Problem
       meaning: A member is lost or about to be lost, and the operator does not replace it automatically. Either `spec.repair` requires confirmation, or it is the only member. See [Replace a member](replace-member.md).
       remedies:
-        - text: If the member is permanently lost, replace it. The only member of a cluster cannot be replaced.
+        - when: it is the only voter
+          text: Set spec.replicas to 3. To cancel a replacement that you requested, remove the annotation instead.
+          commands: ["kubectl annotate kvc {name} {-n} quorate.dev/replace-member-"]
+        - text: If the member is permanently lost, replace it.
           commands: ["kubectl quorate replace {pod} {-n}"]
     - reasons: [LearnerStuck]
       kind: Problem

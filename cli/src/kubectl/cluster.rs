@@ -248,6 +248,21 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until the operator has started on a request, so that a `kubectl wait` for `Ready` that
+    /// follows does not return early. An annotation does not change the generation.
+    pub async fn wait_until_started(&self) {
+        let wait = [
+            "wait",
+            RESOURCE,
+            &self.name,
+            "--for=condition=Ready=false",
+            "--timeout=15s",
+        ];
+        if self.kubectl.text(&wait).await.is_err() {
+            eprintln!("warning: the operator has not started yet; check that it is running");
+        }
+    }
+
     /// Sets `spec.hibernate`, and prints what happens next.
     pub async fn set_hibernate(&self, hibernate: bool, next: &str) -> Result<(), Failure> {
         self.check_unpaused()?;

@@ -92,12 +92,15 @@ fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
     let phase = cluster.status.phase.as_deref().unwrap_or_default();
     let mut conditions = cluster.status.conditions.iter();
     let is_new = conditions.any(|it| it.type_ == "Bootstrapped" && it.status == "False");
-    let has_no_members = is_new || matches!(phase, "Hibernating" | "Hibernated");
+    let has_no_members = is_new || matches!(phase, "Hibernating" | "Hibernated" | "Waking");
     let adds_volumes = is_new || matches!(phase, "Scaling" | "Repairing" | "Updating");
     match condition.reason.as_str() {
         _ if condition.type_ == "Ready" || condition.type_ == "Stalled" => false,
         "NoQuorum" | "Unreachable" => has_no_members,
         "VolumePending" | "VolumeMissing" => adds_volumes,
+        "WaitingForIssuer" => cluster
+            .condition("Stalled")
+            .is_some_and(|it| it.reason == "AdoptionRequired"),
         _ => false,
     }
 }

@@ -26,7 +26,9 @@ pub async fn restart(cluster: &Cluster) -> Result<(), Failure> {
     };
     cluster
         .annotate(ANNOTATION_RESTARTED_AT, &now(), follows)
-        .await
+        .await?;
+    cluster.wait_until_started().await;
+    Ok(())
 }
 
 pub async fn hibernate(cluster: &Cluster) -> Result<(), Failure> {
@@ -58,6 +60,11 @@ pub async fn transfer(cluster: &Cluster, pod: &str) -> Result<(), Failure> {
 
 pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result<(), Failure> {
     let member = cluster.member(pod)?;
+    if voters(cluster).all(|it| it.pod == pod) {
+        return Err(Failure::refused(format!(
+            "{pod} is the only voter, so there is no member to copy its data from. Set spec.replicas to 3 first."
+        )));
+    }
     let id = member.member_id.map(String::from).unwrap_or_default();
     let others = voters(cluster)
         .filter(|it| it.ready && it.pod != pod)
@@ -80,7 +87,9 @@ pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result
             &request,
             &format!("The operator now replaces {pod}."),
         )
-        .await
+        .await?;
+    cluster.wait_until_started().await;
+    Ok(())
 }
 
 fn voters(cluster: &Cluster) -> impl Iterator<Item = &MemberStatus> {

@@ -63,10 +63,10 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
         (Format::Json, true) => {
             println!(
                 "{:#}",
-                json!({"items": Vec::from_iter(clusters.iter().map(to_json))})
+                json!({"items": Vec::from_iter(clusters.iter().map(|it| to_json(it, has_operator)))})
             );
         }
-        (Format::Json, false) => println!("{:#}", to_json(&clusters[0])),
+        (Format::Json, false) => println!("{:#}", to_json(&clusters[0], has_operator)),
         (Format::Text, true) if clusters.is_empty() => eprintln!("No KvClusters found."),
         (Format::Text, true) => print!("{}", overview(&clusters)),
         (Format::Text, false) => {
@@ -84,13 +84,14 @@ pub async fn run(kubectl: Kubectl, options: Options) -> Result<ExitCode, Failure
     Ok(ExitCode::from(u8::from(!is_healthy)))
 }
 
-fn to_json(cluster: &Cluster) -> Value {
+fn to_json(cluster: &Cluster, has_operator: Option<bool>) -> Value {
     let assessment = assess(cluster);
     json!({
         "name": cluster.name,
         "namespace": cluster.namespace,
         "healthy": assessment.health == Health::Healthy,
         "health": assessment.health,
+        "operatorRunning": has_operator,
         "findings": assessment.findings,
         "status": cluster.object["status"],
     })
@@ -366,9 +367,9 @@ mod tests {
     #[test]
     fn a_status_of_an_older_generation_is_not_healthy() {
         let mut cluster = cluster("demo", &[("Ready", "True", "AllReady", "All are ready.")]);
-        assert_eq!(to_json(&cluster)["healthy"], true);
+        assert_eq!(to_json(&cluster, None)["healthy"], true);
         cluster.object["metadata"]["generation"] = 2.into();
-        assert_eq!(to_json(&cluster)["healthy"], false);
+        assert_eq!(to_json(&cluster, None)["healthy"], false);
         let text = screen(&cluster);
         assert!(text.contains("The operator has not seen"), "{text}");
     }

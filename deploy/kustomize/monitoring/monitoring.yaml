@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest b6934e4ba65f38a8. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 348942d11cf98268. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -1,7 +1,7 @@
 //! `kubectl quorate` on a cluster with TLS, and Secrets for hosted control planes.
 
 use super::Kube;
-use super::cluster::{CONVERGED_MAX, Cluster};
+use super::cluster::{CONVERGED_MAX, Cluster, condition};
 use crate::image;
 use anyhow::{Context, Result, ensure};
 use quorate_support::shell;
@@ -113,6 +113,9 @@ pub fn verbs(kube: &Kube) -> Result<()> {
     let old = member(&cluster.object());
     plugin.says("replace demo-1", false, "Add --yes")?;
     plugin.says("replace demo-1 --yes", true, "replaces demo-1")?;
+    let now = kube.json(&["get", "--namespace=plugin", "kvc/demo"])?;
+    let has_started = condition(&now, "Ready")["status"] != "True" || member(&now) != old;
+    ensure!(has_started, "replace returned before the operator started");
     cluster.wait("it is another", CONVERGED_MAX, |it| {
         member(it) != old && member(it).is_string()
     })?;

@@ -84,40 +84,7 @@ fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
             get("Pod", &pod),
             get("PersistentVolumeClaim", &format!("data-{pod}")),
         );
-        let (labels, storage) = (&live["metadata"]["labels"], &spec["storage"]);
-        for (what, live, wanted) in [
-            (
-                "revision",
-                &labels["controller-revision-hash"],
-                &set["status"]["updateRevision"],
-            ),
-            ("labels", labels, &spec["podMetadata"]["labels"]),
-            (
-                "resources",
-                &live["spec"]["containers"][0]["resources"],
-                &spec["resources"],
-            ),
-            (
-                "security context",
-                &live["spec"]["securityContext"],
-                &spec["podSecurityContext"],
-            ),
-            (
-                "capacity",
-                &claim["status"]["capacity"]["storage"],
-                &storage["size"],
-            ),
-            (
-                "StorageClass",
-                &claim["spec"]["storageClassName"],
-                &storage["storageClassName"],
-            ),
-            (
-                "PVC labels",
-                &claim["metadata"]["labels"],
-                &storage["labels"],
-            ),
-        ] {
+        for (what, live, wanted) in member_fields(spec, set, live, claim) {
             expect(format!("the {what} of {pod}"), live, wanted);
         }
     }
@@ -146,6 +113,49 @@ fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
         );
     }
     found
+}
+
+/// Returns the name, the live value and the wanted value of each field of one member.
+fn member_fields<'a>(
+    spec: &'a Value,
+    set: &'a Value,
+    live: &'a Value,
+    claim: &'a Value,
+) -> [(&'static str, &'a Value, &'a Value); 7] {
+    let (labels, storage) = (&live["metadata"]["labels"], &spec["storage"]);
+    [
+        (
+            "revision",
+            &labels["controller-revision-hash"],
+            &set["status"]["updateRevision"],
+        ),
+        ("labels", labels, &spec["podMetadata"]["labels"]),
+        (
+            "resources",
+            &live["spec"]["containers"][0]["resources"],
+            &spec["resources"],
+        ),
+        (
+            "security context",
+            &live["spec"]["securityContext"],
+            &spec["podSecurityContext"],
+        ),
+        (
+            "capacity",
+            &claim["status"]["capacity"]["storage"],
+            &storage["size"],
+        ),
+        (
+            "StorageClass",
+            &claim["spec"]["storageClassName"],
+            &storage["storageClassName"],
+        ),
+        (
+            "PVC labels",
+            &claim["metadata"]["labels"],
+            &storage["labels"],
+        ),
+    ]
 }
 
 /// Returns whether `live` has every field that `wanted` sets.

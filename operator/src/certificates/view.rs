@@ -268,7 +268,7 @@ fn rotation(of: Use, facts: &Facts) -> Option<Verdict> {
                 ),
                 what => (
                     "WaitingForMember",
-                    format!("until {} has loaded the new {what}", members.join(", ")),
+                    format!("until the new {what} is loaded by {}", members.join(", ")),
                 ),
             };
             let text = match phase {

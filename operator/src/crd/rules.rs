@@ -102,7 +102,7 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &["spec", "storage", "size"],
         "self.matches('^[0-9.]+([KMGTP]i|[kMGTP])?$') && isQuantity(self) && quantity(self).compareTo(quantity('64Mi')) >= 0",
-        "must be a size of at least 64Mi",
+        "must be a size of at least 64Mi, with a Kubernetes unit such as Gi or G",
     ),
     rule(
         &["spec", "tls", "peer"],

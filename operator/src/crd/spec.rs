@@ -105,7 +105,8 @@ pub struct KvClusterSpec {
     /// Container image of the members.
     #[serde(default)]
     pub image: ImageSpec,
-    /// How the cluster is created. Exactly one field must be set. Immutable. Default: `new`.
+    /// How the cluster is created. Exactly one field must be set. Immutable once the cluster
+    /// exists. Default: `new`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
     /// Volumes of the members.

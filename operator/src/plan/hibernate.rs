@@ -96,7 +96,7 @@ pub(super) fn resume(facts: &Facts, operation: &Operation, hibernate: &Hibernate
     }
     let (alive, voters) = (facts.healthy.len(), facts.voters.len());
     if facts.membership.is_none() || alive < quorum(voters) {
-        let message = format!("The cluster is waking: {alive} voters are healthy.");
+        let message = format!("The cluster is waking. Healthy voters: {alive}.");
         return Decision::Wait(note(Reason::Hibernating, message));
     }
     end(operation, Outcome::Done)

@@ -128,6 +128,9 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
         return finding(type_, "False", "Hibernated", note.message.clone());
     }
+    if let Some(message) = without_endpoints(inputs).filter(|_| facts.membership.is_some()) {
+        return finding(type_, "False", "SidecarFailed", message);
+    }
     match quorum_state(facts, inputs) {
         "True" => finding(type_, "True", "Serving", "A quorum of members is serving."),
         "False" => finding(
@@ -220,6 +223,7 @@ pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(&'static str, String)>
             LifeState::Pending(Pending::Other) => "Pending",
             LifeState::CrashLooping { .. } => "CrashLooping",
             LifeState::Stopping => "PodStuckTerminating",
+            LifeState::Running if has_failing_sidecar(life) => "SidecarFailed",
             LifeState::Starting | LifeState::Running | LifeState::Dead(_) => return None,
         };
         let trouble = life.trouble.as_ref()?;
@@ -227,6 +231,23 @@ pub(super) fn life_in_trouble(inputs: &Inputs) -> Option<(&'static str, String)>
     });
     let refused = || Some(("FailedCreate", slots.refused.clone()?));
     troubled.or_else(refused)
+}
+
+/// A pod whose member is running has trouble only if another of its containers is not.
+fn has_failing_sidecar(life: &InstanceView) -> bool {
+    life.state == LifeState::Running && life.trouble.is_some() && !life.ready
+}
+
+/// Describes a failing sidecar if no pod is ready, because the Service then has no endpoints.
+fn without_endpoints(inputs: &Inputs) -> Option<String> {
+    let lives = &inputs.observed.slots.known()?.lives;
+    let failing = lives.values().find(|life| has_failing_sidecar(life))?;
+    let trouble = failing.trouble.as_ref()?;
+    let message = format!(
+        "No pod is ready, so clients cannot connect. {}: {trouble}",
+        failing.label
+    );
+    lives.values().all(|life| !life.ready).then_some(message)
 }
 
 /// Pods wait for a volume and a node when they begin; an image that cannot be fetched is trouble at

@@ -109,7 +109,7 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Verdict {
 
 /// Judges the size of a cluster whose voters are all healthy.
 fn tolerance(voters: usize, wanted: usize) -> Verdict {
-    let message = format!("{voters} voters are healthy, and the spec requests {wanted}.");
+    let message = format!("{voters} of the {wanted} requested voters are healthy.");
     if voters == 2 && wanted <= 2 {
         verdict(
             "True",

@@ -233,13 +233,14 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
     let asleep = conditions::noted(inputs, &[Reason::Hibernated]).is_some();
     let exists = inputs.record.is_bootstrapped();
     let operation = inputs.record.operation.as_ref();
+    let stops_pods = operation.is_some_and(|it| matches!(it.kind, OperationKind::Hibernate(_)));
     match quorum_state(facts, inputs) {
         _ if inputs.observed.object.deleting => "Deleting",
         _ if asleep => "Hibernated",
         _ if inputs.desired.paused => "Paused",
         _ if inputs.record.recovery.is_some() => "Recovering",
         "False" if exists => "QuorumLost",
-        "Unknown" if exists => "Unknown",
+        "Unknown" if exists && !stops_pods => "Unknown",
         _ if exists && room::shortage(facts, inputs).is_some() => "NoSpace",
         _ if stalled => "Stalled",
         _ if inputs.record.cluster_uuid.is_none() => "Pending",

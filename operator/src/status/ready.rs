@@ -39,6 +39,16 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     }
     let exists = inputs.record.is_bootstrapped();
     if exists && refusal(facts, inputs).is_none() && quorum_state(facts, inputs) == "Unknown" {
+        if matches!(operation, Some(OperationKind::Hibernate(_))) {
+            let waking = || {
+                (
+                    "Hibernating",
+                    format!("The cluster is waking. {}", facts.unread()),
+                )
+            };
+            let (reason, message) = life_in_trouble(inputs).unwrap_or_else(waking);
+            return finding(type_, "False", reason, message);
+        }
         return finding(type_, "Unknown", "Unreachable", facts.unread());
     }
     match shortfall(facts, inputs) {

@@ -236,7 +236,7 @@ fn wire(status: Status) -> tonic::Status {
 fn refused(error: AdminError) -> Result<pb::Refused, tonic::Status> {
     let (reason, remedy) = match &error {
         AdminError::MemberNotFound => (pb::Refusal::NotFound, "read the membership again"),
-        AdminError::LearnerNotReady => (pb::Refusal::NotReady, "wait until it has caught up"),
+        AdminError::LearnerNotReady => (pb::Refusal::NotReady, "the learner has not caught up yet"),
         AdminError::NotEnoughStarted | AdminError::Unhealthy => (
             pb::Refusal::WouldLoseQuorum,
             "restore the unavailable voters first",
@@ -460,7 +460,7 @@ mod tests {
     fn expected_refusals_are_answers_and_the_rest_are_errors() {
         let answer = refused(AdminError::LearnerNotReady).unwrap();
         assert_eq!(answer.reason(), pb::Refusal::NotReady);
-        assert!(answer.message.contains("wait until it has caught up"));
+        assert!(answer.message.contains("has not caught up"));
         let error = refused(AdminError::Request(RequestError::NoLeader)).expect_err("no leader");
         assert_eq!(error.code(), Code::Unavailable);
         let error = refused(AdminError::NotLeader).expect_err("a follower");

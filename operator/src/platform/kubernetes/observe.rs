@@ -60,10 +60,7 @@ impl Kubernetes {
         let left = left.is_some_and(|set| is_left(set, &names));
         let mut slots = slots::view((&set, &pods, &claims), &names, &cluster.spec.storage, now);
         if let Seen::Known(slots) = &mut slots {
-            self.ready_since.correct(&mut slots.lives, now);
-            if let Seen::Known(pods) = &pods {
-                self.crashes.correct(&mut slots.lives, pods, now);
-            }
+            self.apply_history(slots, &pods, now);
             slots.left = left;
             slots.refused = self.refused_pod(&names, slots).await;
         }
@@ -114,6 +111,19 @@ impl Kubernetes {
             observed,
             live,
         })
+    }
+
+    /// Corrects the pods' readiness times and crash counts with what earlier passes have seen.
+    fn apply_history(
+        &mut self,
+        slots: &mut SlotsView,
+        pods: &Seen<BTreeMap<Slot, Pod>>,
+        now: UnixMs,
+    ) {
+        self.ready_since.correct(&mut slots.lives, now);
+        if let Seen::Known(pods) = pods {
+            self.crashes.correct(&mut slots.lives, pods, now);
+        }
     }
 
     fn names(&self, object: &KvCluster) -> Names {

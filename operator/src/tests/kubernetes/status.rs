@@ -5,6 +5,7 @@ use serde_json::json;
 use super::passes::{Operator, condition, lose, message, names, serving, status};
 use super::sets::{Around, edit};
 use crate::platform::kubernetes::events;
+use crate::reconcile::{Memory, reconcile};
 
 /// Runs passes until the cluster is ready, and fails if a condition changes with a warning.
 async fn until_ready(operator: &mut Operator<'_>, around: &Around) {
@@ -12,6 +13,7 @@ async fn until_ready(operator: &mut Operator<'_>, around: &Around) {
         let before = status(around);
         operator.pass().await;
         let events = events::of_conditions(&before, &status(around));
+        assert_ne!(status(around).phase.as_deref(), Some("Unknown"));
         assert!(events.iter().all(|event| !event.warning), "{events:#?}");
         if condition(around, "Ready").0 == "True" {
             return;
@@ -82,4 +84,36 @@ async fn h69_cluster_without_a_quorum_names_the_cause_and_hibernates() {
     operator.passes(30).await;
     let message = message(&around, "Ready");
     assert!(message.contains("recover-quorum"), "{message}");
+}
+
+#[tokio::test]
+async fn cluster_whose_sidecars_fail_is_not_available() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, 1).await;
+    let mut pod = around.api.store().all("pods")["orders-0"]["status"].clone();
+    let sidecar = json!({"name": "agent", "image": "i", "imageID": "", "ready": false,
+        "restartCount": 0, "state": {"waiting": {"reason": "ErrImageNeverPull"}}});
+    pod["containerStatuses"]
+        .as_array_mut()
+        .unwrap()
+        .push(sidecar);
+    pod["conditions"]
+        .as_array_mut()
+        .unwrap()
+        .retain(|it| it["type"] != "Ready");
+    around
+        .api
+        .store()
+        .edit("pods", "orders-0", &json!({"status": pod}));
+    // Without a round of the kubelet, which would mark the pod as ready again.
+    reconcile(&mut operator.platform, &mut Memory::default())
+        .await
+        .unwrap();
+    for type_ in ["Ready", "Available"] {
+        assert_eq!(
+            condition(&around, type_),
+            ("False".into(), "SidecarFailed".into())
+        );
+        assert!(message(&around, type_).contains("sidecar agent"));
+    }
 }

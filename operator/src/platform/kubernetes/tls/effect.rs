@@ -67,11 +67,7 @@ impl Kubernetes {
         let now_s = live.now_s;
         let secrets = live.secrets.as_ref();
         let kept = secrets.and_then(|secrets| secrets.managed.get(&of));
-        let kept = kept.ok_or_else(|| {
-            Error::Conflict(
-                "the certificates were not read, or the operator does not manage them".to_owned(),
-            )
-        })?;
+        let kept = kept.ok_or_else(|| Error::Conflict("the CA Secret is not loaded".to_owned()))?;
         let names = &live.names;
         let life_s = life_s(&cluster.spec.tls, of);
         let authority = (authority_name(names, of), kept.authority_secret.as_ref());
