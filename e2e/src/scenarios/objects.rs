@@ -51,6 +51,10 @@ pub fn are_shown_as_kubectl_does(kube: &Kube) -> Result<()> {
             if is_internal || equal.contains_key(&key) {
                 continue;
             }
+            // The API server adds the CRD's default status when it reads an object that has none.
+            if ours["kind"] == "KvCluster" && ours["status"].is_null() {
+                ours["status"] = serde_json::json!({"observedGeneration": -1});
+            }
             let version = |object: &Value| object["metadata"]["resourceVersion"].clone();
             match served
                 .iter()
