@@ -186,7 +186,7 @@ impl Local {
         }
         if self.state.slots != was {
             return Err(Error::Conflict(format!(
-                "the process count is now {:?} instead of {was:?}",
+                "the number of members changed to {:?}, but {was:?} was expected",
                 self.state.slots
             )));
         }
