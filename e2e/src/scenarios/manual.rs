@@ -1,8 +1,8 @@
-//! The commands of the manual, given to a real API server as they are printed.
+//! Sends the manual's commands to a real API server, exactly as they are printed.
 //!
-//! The Kubernetes quickstart is executed, and its output is compared with the page. Everything else
-//! that changes something is only tried (`--dry-run=server`): that it is accepted is shown here,
-//! what it does by the other scenarios.
+//! The Kubernetes quickstart is executed, and its output is compared with the page. On the other
+//! pages, commands that change something run with `--dry-run=server`. That shows that they are
+//! accepted, and the other scenarios test their effects.
 
 use super::chart::create_namespace;
 use super::cluster::plain;
