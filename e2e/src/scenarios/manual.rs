@@ -47,6 +47,9 @@ const LOOKS: &[&str] = &["describe", "get"];
 /// What needs a member that runs, or an API server without the chart; other checks do it.
 const ELSEWHERE: &[&str] = &[
     "deploy/install.yaml",
+    "describe pod",
+    "describe pvc",
+    "describe statefulset",
     "get secret",
     "kubectl quorate",
     "logs",
