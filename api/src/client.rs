@@ -8,6 +8,7 @@
 //! Must not know: what is read or written.
 
 use crate::admin::v1::admin_client::AdminClient;
+use crate::backup::v1::backup_client::BackupClient;
 use crate::etcdserverpb::auth_client::AuthClient;
 use crate::etcdserverpb::cluster_client::ClusterClient;
 use crate::etcdserverpb::kv_client::KvClient;
@@ -323,6 +324,7 @@ stubs! {
     history: HistoryClient,
     inspect: InspectClient,
     upgrade: UpgradeClient,
+    backup: BackupClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {

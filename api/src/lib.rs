@@ -61,6 +61,14 @@ pub mod admin {
     }
 }
 
+/// The state of continuous backup, and kept snapshots.
+pub mod backup {
+    /// Version 1 of it, `quorate.backup.v1`.
+    pub mod v1 {
+        include!("gen/quorate.backup.v1.rs");
+    }
+}
+
 /// When revisions were made, and by whom.
 pub mod history {
     /// Version 1 of it, `quorate.history.v1`.

@@ -53,7 +53,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Lease and Lock", "lease lock elect"),
     (
         "Backup and Migration",
-        "snapshot export import sync migrate",
+        "backup snapshot export import sync migrate",
     ),
     ("Authentication", "auth user role"),
     (
@@ -149,7 +149,9 @@ pub enum Command {
     Alarm(commands::maintenance::AlarmArgs),
     /// Defragment etcd members (Quorate members do not need it).
     Defrag(commands::maintenance::DefragArgs),
-    /// Save, inspect and restore snapshots.
+    /// Inspect and verify continuous backups.
+    Backup(commands::backup::BackupArgs),
+    /// Save and inspect snapshots, and restore a snapshot or backup.
     Snapshot(commands::snapshot::SnapshotArgs),
     /// Copy a running etcd cluster into this cluster.
     Migrate(commands::migrate::MigrateArgs),

@@ -13,6 +13,7 @@ use quorate_api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use quorate_api::mvccpb::KeyValue;
+use quorate_backup::Scratch;
 use tonic::codegen::Bytes;
 
 use crate::client::Client;
@@ -30,9 +31,16 @@ pub trait Source {
     async fn next(&mut self) -> Result<Option<KeyValue>, Failure>;
 }
 
+/// Where a scan reads its pages.
+enum Store {
+    Cluster(Client),
+    /// A restored archive, which has only one revision.
+    Archive(Scratch),
+}
+
 /// The keys of an interval, all at one revision, without all being held at once.
 pub struct Scan {
-    client: Client,
+    store: Store,
     what: String,
     /// For the next page; `None` behind the last.
     request: Option<RangeRequest>,
@@ -44,6 +52,19 @@ pub struct Scan {
 impl Scan {
     /// Revision 0 is the newest.
     pub async fn new(client: &Client, interval: &Interval, revision: i64) -> Result<Self, Failure> {
+        Self::start(Store::Cluster(client.clone()), interval, revision).await
+    }
+
+    /// Scans an archive that was restored to `revision`.
+    pub async fn of_archive(
+        scratch: Scratch,
+        interval: &Interval,
+        revision: i64,
+    ) -> Result<Self, Failure> {
+        Self::start(Store::Archive(scratch), interval, revision).await
+    }
+
+    async fn start(store: Store, interval: &Interval, revision: i64) -> Result<Self, Failure> {
         let request = RangeRequest {
             key: interval.key.clone().into(),
             range_end: interval.range_end.clone().into(),
@@ -52,7 +73,7 @@ impl Scan {
             ..RangeRequest::default()
         };
         let mut scan = Self {
-            client: client.clone(),
+            store,
             what: interval.shown(),
             request: None,
             page: VecDeque::new(),
@@ -65,11 +86,14 @@ impl Scan {
 
     /// Returns how many keys there are from this page on.
     async fn fetch(&mut self, request: RangeRequest) -> Result<i64, Failure> {
-        let page = self
-            .client
-            .again()
-            .range(&self.what, request.clone())
-            .await?;
+        let page = match &mut self.store {
+            Store::Cluster(client) => client.again().range(&self.what, request.clone()).await?,
+            Store::Archive(scratch) => scratch.range(
+                request.key.clone(),
+                request.range_end.clone(),
+                request.limit,
+            )?,
+        };
         if self.revision == 0 {
             self.revision = page.header.unwrap_or_default().revision;
         }

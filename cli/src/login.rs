@@ -58,7 +58,7 @@ impl Login {
                      NAME:PASSWORD."
                 ))
             })?;
-            Ok(AuthenticateRequest {
+            Ok::<_, Failure>(AuthenticateRequest {
                 name: name.to_owned(),
                 password,
             })

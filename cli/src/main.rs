@@ -29,6 +29,7 @@
 //! - Keys, values and server messages are untrusted. `text` escapes their control characters before
 //!   they reach a terminal.
 
+mod archive;
 mod args;
 mod changes;
 mod client;
@@ -41,6 +42,7 @@ mod endpoints;
 mod etcdctl;
 mod failure;
 mod input;
+mod interrupt;
 mod kubectl;
 mod launch;
 mod login;
@@ -50,6 +52,7 @@ mod password;
 mod past;
 mod progress;
 mod security;
+mod standby;
 mod table;
 mod text;
 mod txn_script;
@@ -63,9 +66,10 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 
 use crate::args::{Cli, Command, EndpointCommand};
 use crate::commands::{
-    auth, bench, blame, compact, completion, context, del, diff, edit, endpoint_health, export,
-    get, history, import, lease, list, lock, maintenance, member, migrate, move_leader, operator,
-    probe, put, report, shell, snapshot, status, sync, top, tree, txn, up, version, watch,
+    auth, backup, bench, blame, compact, completion, context, del, diff, edit, endpoint_health,
+    export, get, history, import, lease, list, lock, maintenance, member, migrate, move_leader,
+    operator, probe, put, report, shell, snapshot, status, sync, top, tree, txn, up, version,
+    watch,
 };
 use crate::failure::Failure;
 use crate::options::Common;
@@ -185,6 +189,7 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
         Command::Alarm(args) => block_on(maintenance::alarm(&args, &common)),
         Command::Defrag(args) => block_on(maintenance::defrag(&args, &common)),
         Command::Snapshot(args) => block_on(snapshot::run(args, &common)),
+        Command::Backup(args) => block_on(backup::run(args, &common)),
         Command::Migrate(args) => block_on(migrate::run(args, &common)),
         Command::Probe(args) => block_on(probe::run(&args, &common)),
         Command::Up(args) => block_on(up::run(&args, &common)),

@@ -46,7 +46,9 @@ impl Printer {
         let mut out = std::io::stdout().lock();
         match out.write_all(bytes).and_then(|()| out.flush()) {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+                crate::interrupt::exit(0)
+            }
             Err(error) => Err(Failure::refused(format!(
                 "cannot write to standard output: {error}. The request itself succeeded."
             ))),

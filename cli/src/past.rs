@@ -52,7 +52,7 @@ impl When {
 pub struct At {
     /// Read at a revision, an age (90s, 1h30m, 7d) or an RFC 3339 time.
     #[arg(long, alias = "rev", value_name = "WHEN")]
-    at: Option<When>,
+    pub at: Option<When>,
 }
 
 impl At {

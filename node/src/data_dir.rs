@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The entries of a data directory start with one of these.
-const OWN_ENTRIES: [&str; 8] = [
+const OWN_ENTRIES: [&str; 9] = [
     "identity",
     "wal",
     "history",
@@ -22,6 +22,7 @@ const OWN_ENTRIES: [&str; 8] = [
     "peers",
     "displaced-",
     "migration",
+    "restore",
     "lost+found",
 ];
 const NO_HARD_LINKS: &str = "is on a file system without hard links, which snapshots and backups \

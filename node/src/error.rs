@@ -33,6 +33,9 @@ pub enum RunError {
     /// The first members are not in the DNS.
     #[error("--discovery-srv: {0}")]
     Discovery(String),
+    /// The settings of continuous backup are invalid.
+    #[error("--backup-url: {0}")]
+    Backup(String),
     /// The peer port.
     #[error(
         "cannot listen on {address} for peers: {source}. Choose a free address, or stop the \
@@ -67,6 +70,7 @@ impl RunError {
             | Self::Jwt(_)
             | Self::WalDir(_)
             | Self::Discovery(_)
+            | Self::Backup(_)
             | Self::Settings(_)
             | Self::ListenPeer { .. }
             | Self::Random(_)

@@ -5,7 +5,8 @@
 //! [`config`] define a node's configuration, and [`snapshot`] restores a data directory from a
 //! backup.
 //!
-//! A request passes through these layers. The lower four are separate crates.
+//! A request passes through these layers. The lower four are separate crates, as is
+//! `quorate-backup`, which uses the member as a client would.
 //!
 //! ```text
 //! gRPC and HTTP clients      embedding application
@@ -24,6 +25,7 @@
 //! `server` only decodes requests and encodes responses. All API semantics are in `service`, so
 //! gRPC, HTTP and embedded callers get the same behavior.
 
+mod backup;
 mod data_dir;
 mod discovery;
 pub mod embed;
@@ -40,6 +42,7 @@ pub use config::NodeConfig;
 pub use error::RunError;
 pub use quorate_member::config;
 
+use backup::Backups;
 use config::Tokens;
 use jwt::Jwt;
 use quorate_base::env::real::{
@@ -72,6 +75,7 @@ pub mod client {
 /// The parts of the server that the simulator and the fuzz targets use. They change freely.
 #[cfg(feature = "sim")]
 pub mod sim {
+    pub use crate::backup::Backups;
     pub use crate::jwt::Jwt;
     pub use crate::server::admin_server;
     pub use crate::server::grpc::convert::{delete_range, put, range, txn};
@@ -92,6 +96,7 @@ pub struct Node {
     service: Arc<Service>,
     server: server::Running,
     compactor: auto_compaction::Running,
+    backups: Backups,
     shutdown: CancellationToken,
     peer_addrs: Vec<SocketAddr>,
 }
@@ -107,7 +112,7 @@ impl Node {
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let tls = tls::Ports::open(&config.tls, &clock, &metrics.tls)?;
-        let service_config = service_config(&config)?;
+        let mut service_config = service_config(&config)?;
         let settings = Settings::open(
             config.hot.clone(),
             config.settings_file.clone(),
@@ -137,25 +142,27 @@ impl Node {
         let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
         disk.link_outlier().map_err(RunError::WalDir)?;
         data_dir::restrict(&config.data_dir);
-        let shutdown = CancellationToken::new();
+        let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
+        let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
+        let (handle, machine) = (member.handle(), (disk as _, &clock));
+        let backups = Backups::start(&config, &handle, machine, &metrics, &settings)?;
+        service_config.backups = backups.clone();
         let service = Service::new(
             service_config,
-            member.handle(),
-            Arc::clone(&clock),
-            Box::new(SystemRng::open().map_err(RunError::Random)?),
+            handle,
+            clock.clone(),
+            rng,
             metrics,
-            Arc::new(settings),
+            settings,
         );
-        let server = server::serve(
-            server::Config::of(&config, descriptors),
-            Arc::clone(&service),
-            tls,
-            &shutdown,
-        )?;
+        let server_config = server::Config::of(&config, descriptors);
+        let server = server::serve(server_config, Arc::clone(&service), tls, &shutdown)
+            .inspect_err(|_| backups.abort())?;
         let compactor = AutoCompactor::new(auto_compaction, member.handle(), clock)
             .start(shutdown.clone())
             .map_err(|error| {
                 shutdown.cancel();
+                backups.abort();
                 RunError::Thread(error)
             })?;
         Ok(Self {
@@ -163,6 +170,7 @@ impl Node {
             service,
             server,
             compactor,
+            backups,
             shutdown,
             peer_addrs,
         })
@@ -202,18 +210,22 @@ impl Node {
     }
 
     /// Stops in good order: leadership is handed over, accepted requests are finished, connections
-    /// are closed.
+    /// are closed, and the last changes are backed up.
     pub async fn stop(mut self) {
         self.member.stop().await;
         self.shutdown.cancel();
         self.server.stopped().await;
         self.compactor.stopped().await;
+        if let Some(archiver) = &self.backups.archiver {
+            archiver.close().await;
+        }
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         self.shutdown.cancel();
+        self.backups.abort();
     }
 }
 

@@ -12,13 +12,14 @@ use std::fs;
 use std::path::Path;
 
 /// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
-const PROTOS: [&str; 10] = [
+const PROTOS: [&str; 11] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "v3lockpb/v3lock.proto",
     "v3electionpb/v3election.proto",
     "quorate/admin/v1/admin.proto",
+    "quorate/backup/v1/backup.proto",
     "quorate/history/v1/history.proto",
     "quorate/upgrade/v1/upgrade.proto",
     "quorate/inspect/v1/inspect.proto",
@@ -75,15 +76,10 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
     for file in &mut named.file {
         file.message_type.iter_mut().for_each(rename_fields);
     }
-    for (served, packages) in [(true, &SERVED_BY_TONIC[..]), (false, &[])] {
-        let files = named.file.iter().filter(|file| {
-            let by_tonic = SERVED_BY_TONIC.contains(&file.package());
-            if served {
-                packages.contains(&file.package())
-            } else {
-                !by_tonic
-            }
-        });
+    // The second pass overwrites what the first has written for the packages that it imports.
+    for served in [true, false] {
+        let files = named.file.iter();
+        let files = files.filter(|file| served || !SERVED_BY_TONIC.contains(&file.package()));
         let part = FileDescriptorSet {
             file: files.cloned().collect(),
         };

@@ -58,6 +58,12 @@ pub struct IdentityResponse {
     /// The feature level of the cluster, as this member knows it. Version 0.1.0 sends 0 for level 1.
     #[prost(uint32, tag = "20")]
     pub feature_level: u32,
+    /// Continuous backup. Absent if the node has no --backup-url.
+    #[prost(message, optional, tag = "21")]
+    pub backup: ::core::option::Option<super::super::backup::v1::State>,
+    /// Absent unless this process has received a Restore call and is still unjoined.
+    #[prost(message, optional, tag = "22")]
+    pub restore: ::core::option::Option<RestoreProgress>,
 }
 /// The room of a node, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -176,6 +182,83 @@ pub struct BootstrapRequest {
     /// For the log; the node publishes the name it was configured with.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BootstrapRestoredRequest {
+    #[prost(message, optional, tag = "1")]
+    pub bootstrap: ::core::option::Option<BootstrapRequest>,
+    /// The `position` of the finished restore. The call fails unless the node has exactly that data.
+    #[prost(string, tag = "2")]
+    pub position: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreRequest {
+    /// Identifies the content of this request. Identity reports it.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// An archive, a kept snapshot (ARCHIVE/kept/NAME), or a snapshot file of Quorate or etcd.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub endpoint: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub region: ::prost::alloc::string::String,
+    /// PEM certificates that are trusted in addition to the system's.
+    #[prost(string, tag = "5")]
+    pub ca: ::prost::alloc::string::String,
+    /// The entries of the credentials Secret, such as AWS_ACCESS_KEY_ID.
+    #[prost(map = "string, string", tag = "6")]
+    pub credentials: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Use the credentials of the node's environment.
+    #[prost(bool, tag = "7")]
+    pub ambient: bool,
+    /// The content of the key file. Empty if the archive is not encrypted.
+    #[prost(string, tag = "8")]
+    pub keys: ::prost::alloc::string::String,
+    /// A revision or an RFC 3339 time. Empty means the end of the archive.
+    #[prost(string, tag = "9")]
+    pub at: ::prost::alloc::string::String,
+    /// The timeline, or a unique prefix of its name. Empty selects the only one that fits.
+    #[prost(string, tag = "10")]
+    pub timeline: ::prost::alloc::string::String,
+    /// Report EMPTY instead of FAILED if the URL can be listed and holds nothing.
+    #[prost(bool, tag = "11")]
+    pub allow_empty: bool,
+    /// Keep applying new changes as a standby. To promote it, send the request again without this.
+    #[prost(bool, tag = "12")]
+    pub follow: bool,
+    /// Without `follow`: finish with the data that a standby has, and do not contact the bucket.
+    #[prost(bool, tag = "13")]
+    pub force: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreProgress {
+    /// The token of the request that this describes.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(enumeration = "RestoreState", tag = "2")]
+    pub state: i32,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub done_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub total_bytes: u64,
+    /// The data that the directory has. Set while FOLLOWING and READY.
+    #[prost(string, tag = "6")]
+    pub position: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub timeline: ::prost::alloc::string::String,
+    #[prost(int64, tag = "8")]
+    pub revision: i64,
+    /// The time of that data, or 0 for a snapshot file.
+    #[prost(uint64, tag = "9")]
+    pub unix_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BootstrapResponse {
@@ -517,6 +600,49 @@ impl Role {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
+pub enum RestoreState {
+    Unspecified = 0,
+    /// It lists or downloads the archive.
+    Running = 1,
+    /// A standby has data and applies new changes. `message` is set while it cannot.
+    Following = 2,
+    /// It is complete, and waits for BootstrapRestored.
+    Ready = 3,
+    /// The archive is empty, and the request allows that.
+    Empty = 4,
+    /// The last attempt failed, and `message` says why. The node keeps trying.
+    Failed = 5,
+}
+impl RestoreState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RESTORE_STATE_UNSPECIFIED",
+            Self::Running => "RESTORE_STATE_RUNNING",
+            Self::Following => "RESTORE_STATE_FOLLOWING",
+            Self::Ready => "RESTORE_STATE_READY",
+            Self::Empty => "RESTORE_STATE_EMPTY",
+            Self::Failed => "RESTORE_STATE_FAILED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESTORE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RESTORE_STATE_RUNNING" => Some(Self::Running),
+            "RESTORE_STATE_FOLLOWING" => Some(Self::Following),
+            "RESTORE_STATE_READY" => Some(Self::Ready),
+            "RESTORE_STATE_EMPTY" => Some(Self::Empty),
+            "RESTORE_STATE_FAILED" => Some(Self::Failed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
 pub enum Refusal {
     Unspecified = 0,
     /// No such member.
@@ -743,6 +869,57 @@ pub mod admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Bootstrap"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts to fill an unjoined node's directory from a backup, and returns at once. Identity shows
+        /// the progress. A request with the current token changes nothing, and any other replaces it.
+        pub async fn restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/Restore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "Restore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Like Bootstrap, but the cluster starts with the restored data.
+        pub async fn bootstrap_restored(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BootstrapRestoredRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BootstrapResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/BootstrapRestored",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "BootstrapRestored"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes an unjoined node a member that somebody has added.
@@ -996,6 +1173,20 @@ pub mod admin_server {
             tonic::Response<super::BootstrapResponse>,
             tonic::Status,
         >;
+        /// Starts to fill an unjoined node's directory from a backup, and returns at once. Identity shows
+        /// the progress. A request with the current token changes nothing, and any other replaces it.
+        async fn restore(
+            &self,
+            request: tonic::Request<super::RestoreRequest>,
+        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
+        /// Like Bootstrap, but the cluster starts with the restored data.
+        async fn bootstrap_restored(
+            &self,
+            request: tonic::Request<super::BootstrapRestoredRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BootstrapResponse>,
+            tonic::Status,
+        >;
         /// Makes an unjoined node a member that somebody has added.
         async fn join(
             &self,
@@ -1241,6 +1432,94 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = BootstrapSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/Restore" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<super::RestoreRequest>
+                    for RestoreSvc<T> {
+                        type Response = super::RestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/BootstrapRestored" => {
+                    #[allow(non_camel_case_types)]
+                    struct BootstrapRestoredSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::BootstrapRestoredRequest>
+                    for BootstrapRestoredSvc<T> {
+                        type Response = super::BootstrapResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BootstrapRestoredRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::bootstrap_restored(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BootstrapRestoredSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use clap::Args;
 
 use super::history;
+use crate::archive::ArchiveArgs;
 use crate::changes::{self, Scan};
 use crate::client::Client;
 use crate::difference::{self, Preview};
@@ -42,11 +43,12 @@ pub struct DiffArgs {
 
 /// Options of `revert`.
 #[derive(Args, Debug)]
-#[command(after_help = "\
+#[command(mut_arg("archive", |it| it.requires("to")), after_help = "\
 Examples:
   quorate revert app/config                undo the last change
   quorate revert app/config --to 42
   quorate revert app/ --prefix --to 10m    list the changes and ask to confirm
+  quorate revert app/ --prefix --to 3d --archive /mnt/backups/demo
 
 The earlier values are written as new revisions, so you can undo a revert. A key that another \
 client changes during the revert is not overwritten. With --prefix, keys that have or had a lease \
@@ -63,19 +65,24 @@ pub struct RevertArgs {
     to: Option<When>,
     #[command(flatten)]
     preview: Preview,
+    #[command(flatten)]
+    archive: ArchiveArgs,
+}
+
+fn interval(key: &OsString, is_prefix: bool) -> Result<Interval, Failure> {
+    Ok(match is_prefix {
+        true => Interval::prefix(key.as_bytes()),
+        false => Interval::one(&key_bytes(key)?),
+    })
 }
 
 /// The keys as they were at two revisions. Without `then`: around the last change of the one key.
 async fn states(
     client: &Client,
-    (key, is_prefix): (&OsString, bool),
+    interval: &Interval,
     then: Option<When>,
     now: Option<When>,
 ) -> Result<(Scan, Scan), Failure> {
-    let interval = match is_prefix {
-        true => Interval::prefix(key.as_bytes()),
-        false => Interval::one(&key_bytes(key)?),
-    };
     let (then, now) = match then {
         Some(then) => (
             then.revision(client).await?,
@@ -97,20 +104,25 @@ async fn states(
         }
     };
     Ok((
-        Scan::new(client, &interval, then).await?,
-        Scan::new(client, &interval, now).await?,
+        Scan::new(client, interval, then).await?,
+        Scan::new(client, interval, now).await?,
     ))
 }
 
 pub async fn diff(args: DiffArgs, common: &Common) -> Result<(), Failure> {
     let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
-    let (then, now) = states(&client, (&args.key, args.prefix), args.from, args.to).await?;
+    let interval = interval(&args.key, args.prefix)?;
+    let (then, now) = states(&client, &interval, args.from, args.to).await?;
     changes::compare(then, now, |change| difference::print(&printer, &change)).await
 }
 
 pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     let (printer, client) = (Printer::new(common, Format::Simple), Client::new(common)?);
-    let (then, now) = states(&client, (&args.key, args.prefix), args.to, None).await?;
+    let interval = interval(&args.key, args.prefix)?;
+    let (then, now) = match args.archive.scan(&interval, args.to).await? {
+        Some(then) => (then, Scan::new(&client, &interval, 0).await?),
+        None => states(&client, &interval, args.to, None).await?,
+    };
     let (revision, mut all) = (then.revision, Vec::new());
     changes::compare(now, then, |change| {
         all.push(change);

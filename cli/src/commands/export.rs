@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::time::Instant;
 
+use crate::archive::ArchiveArgs;
 use crate::changes::{Scan, Source as _};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -22,6 +23,7 @@ use crate::progress;
 Examples:
   quorate export app/ > app.jsonl
   quorate export app/ --at 1h | quorate import --context staging
+  quorate export app/ --at 3d --archive /mnt/backups/demo > app.jsonl
 
 The first line holds the revision and the number of keys. Each following line holds one key. To \
 back up history, leases and users too, use `quorate snapshot save`.")]
@@ -31,6 +33,8 @@ pub struct ExportArgs {
     prefix: OsString,
     #[command(flatten)]
     at: At,
+    #[command(flatten)]
+    archive: ArchiveArgs,
 }
 
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
@@ -41,7 +45,10 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     }
     let (printer, client) = (Printer::new(common, Format::Json), Client::new(common)?);
     let interval = Interval::prefix(args.prefix.as_bytes());
-    let mut scan = Scan::new(&client, &interval, args.at.revision(&client).await?).await?;
+    let mut scan = match args.archive.scan(&interval, args.at.at).await? {
+        Some(scan) => scan,
+        None => Scan::new(&client, &interval, args.at.revision(&client).await?).await?,
+    };
     printer.json(&json!({"revision": scan.revision, "keys": scan.count}))?;
     let mut bar = None;
     let shown_from = progress::output_delay().map(|delay| Instant::now() + delay);

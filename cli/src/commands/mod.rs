@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 pub mod auth;
+pub mod backup;
+mod backup_archive;
 pub mod bench;
 pub mod blame;
 pub mod compact;

@@ -1,10 +1,13 @@
-//! `quorate snapshot`: saves a snapshot, inspects it, or restores a data directory from it.
+//! `quorate snapshot`: saves a snapshot, inspects it, or restores a data directory from a
+//! snapshot or a backup archive.
 
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::SnapshotRequest;
-use quorate_node::snapshot::{BUMP_MAX, Snapshot, Summary};
+use quorate_backup::restore::{self, BUMP_DEFAULT};
+use quorate_backup::{Opener, Scratch};
+use quorate_node::snapshot::{BUMP_MAX, Snapshot, Staging, Summary};
 use quorate_node::{NodeConfig, flags};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -13,11 +16,13 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use crate::archive::{self, AccessArgs};
 use crate::client::{Client, needing_root};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
-use crate::progress;
+use crate::past::When;
+use crate::{interrupt, progress, standby};
 
 /// A sync of gigabytes would hold up that of a member on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
@@ -29,6 +34,7 @@ Examples:
   quorate snapshot save backup.db
   quorate snapshot status backup.db
   quorate snapshot restore backup.db --data-dir new
+  quorate snapshot restore /mnt/backups/demo --at 15m --data-dir new
   quorate node --data-dir new
 
 `status` and `restore` also accept etcd snapshots, including their history, leases and users.")]
@@ -56,15 +62,16 @@ enum SnapshotCommand {
     Status(Source),
     /// Restore the data directory of one member of a new cluster.
     #[command(
-        after_help = "Run this command for each member, with the same snapshot. The output \
-            describes the snapshot before --bump-revision is applied."
+        after_help = "Run this command for each member, with the same snapshot. From a backup \
+            archive, restore one member and add the others to it. The output describes the data \
+            before --bump-revision is applied."
     )]
     Restore(RestoreArgs),
 }
 
 #[derive(Args, Debug)]
 struct Source {
-    /// A Quorate or etcd snapshot.
+    /// A Quorate or etcd snapshot, as a path or a URL. `restore` also accepts a backup archive.
     file: PathBuf,
     /// Accept a file without a checksum, such as member/snap/db of a stopped etcd member.
     #[arg(
@@ -80,12 +87,12 @@ struct Source {
         hide_possible_values = true
     )]
     skip_hash_check: bool,
+    #[command(flatten)]
+    access: AccessArgs,
 }
 
 #[derive(Args, Debug)]
 struct RestoreArgs {
-    #[command(flatten)]
-    source: Source,
     /// The data directory to create [default: NAME.etcd].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -110,7 +117,7 @@ struct RestoreArgs {
     #[arg(
         long,
         value_name = "N",
-        default_value_t = 1_000_000_000,
+        default_value_t = BUMP_DEFAULT,
         value_parser = clap::value_parser!(u64).range(..=BUMP_MAX)
     )]
     bump_revision: u64,
@@ -128,18 +135,34 @@ struct RestoreArgs {
     /// etcdutl's tuning of bbolt, which is accepted with a warning.
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
+    /// Restore an archive as of a revision, an age (15m, 2d) or an RFC 3339 time [default: its end].
+    #[arg(long, value_name = "WHEN")]
+    at: Option<When>,
+    /// The start of a timeline's name, if several timelines of the archive have that point.
+    #[arg(long, value_name = "NAME")]
+    timeline: Option<String>,
+    /// Keep restoring new changes as a standby, until Enter or SIGUSR1 promotes it.
+    #[arg(long, conflicts_with = "at")]
+    follow: bool,
+    #[command(flatten)]
+    source: Source,
+}
+
+/// What a source turns out to be.
+enum Found {
+    /// A snapshot file, with the directory that it was downloaded to, if any.
+    File(PathBuf, Option<Scratch>),
+    Archive(Opener),
 }
 
 pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Table);
-    let failed =
-        |file: &Path, error: &dyn Error| Failure::refused(format!("{}: {error}", file.display()));
-    let (source, target) = match &args.command {
+    let summary = match args.command {
         SnapshotCommand::Save { file } => {
             let replaces = file.exists();
-            let bytes = save(&Client::new(common)?, file)
+            let bytes = save(&Client::new(common)?, &file)
                 .await
-                .map_err(|error| needing_root(failed(file, &*error)))?;
+                .map_err(|error| needing_root(failed(&file, &*error)))?;
             if replaces {
                 eprintln!(
                     "quorate snapshot: replaced the existing file {}.",
@@ -150,34 +173,25 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
             let json = json!({"file": row[0], "bytes": bytes});
             return printer.records(&["SAVED", "SIZE"], vec![row], &json);
         }
-        SnapshotCommand::Status(source) => (source, None),
-        SnapshotCommand::Restore(args) => {
-            (&args.source, Some((args.member()?, args.bump_revision)))
-        }
+        SnapshotCommand::Status(source) => match source.find().await? {
+            Found::File(file, _scratch) => source.read(&file, "Reading", Snapshot::summary)?,
+            Found::Archive(_) => {
+                return Err(Failure::usage(format!(
+                    "{} is not a snapshot file. For a backup archive, use `quorate backup list` or \
+                     `quorate backup verify`.",
+                    source.file.display()
+                )));
+            }
+        },
+        SnapshotCommand::Restore(args) => args.restore().await?,
     };
-    if source.skip_hash_check {
-        eprintln!(
-            "quorate snapshot: etcd's write-ahead log is not read. If etcd did not shut down \
-             cleanly, its latest writes are missing."
-        );
-    }
-    let spinner = progress::spinner(match target {
-        Some(_) => "Restoring the snapshot",
-        None => "Reading the snapshot",
-    });
-    let summary =
-        Snapshot::open(&source.file, !source.skip_hash_check).and_then(|snapshot| match target {
-            Some((member, bump)) => snapshot.restore(&member, bump),
-            None => snapshot.summary(),
-        });
-    spinner.finish_and_clear();
     let Summary {
         revision,
         hash,
         keys,
         leases,
         users,
-    } = summary.map_err(|error| failed(&source.file, &error))?;
+    } = summary;
     let json =
         json!({"revision": revision, "hash": hash, "keys": keys, "leases": leases, "users": users});
     let heading = ["REVISION", "HASH", "KEYS", "LEASES", "USERS"];
@@ -185,7 +199,99 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     printer.records(&heading, vec![row.into()], &json)
 }
 
+fn failed(file: &Path, error: &dyn Error) -> Failure {
+    Failure::refused(format!("{}: {error}", file.display()))
+}
+
+impl Source {
+    async fn find(&self) -> Result<Found, Failure> {
+        let url = self.file.to_string_lossy();
+        let is_url = url.contains("://") && !self.file.exists();
+        if !is_url && !self.file.is_dir() {
+            return Ok(Found::File(self.file.clone(), None));
+        }
+        let opener = self.access.opener(&url)?;
+        archive::work("Downloading", move |observer| {
+            let archive = opener()?;
+            let Some(bytes) = archive.file_bytes()? else {
+                return Ok(Found::Archive(opener));
+            };
+            let (scratch, name) = (archive::scratch()?, "snapshot.db");
+            restore::download(
+                &archive,
+                bytes,
+                (&*scratch.destination().disk, name),
+                observer,
+            )?;
+            Ok(Found::File(scratch.path().join(name), Some(scratch)))
+        })
+        .await
+    }
+
+    fn read(
+        &self,
+        file: &Path,
+        action: &str,
+        work: impl FnOnce(Snapshot) -> Result<Summary, quorate_node::snapshot::Error>,
+    ) -> Result<Summary, Failure> {
+        if self.skip_hash_check {
+            eprintln!(
+                "quorate snapshot: etcd's write-ahead log is not read. If etcd did not shut down \
+                 cleanly, its latest writes are missing."
+            );
+        }
+        let _spinner = progress::spinner(&format!("{action} the snapshot"));
+        let summary = Snapshot::open(file, !self.skip_hash_check).and_then(work);
+        summary.map_err(|error| failed(&self.file, &error))
+    }
+}
+
 impl RestoreArgs {
+    async fn restore(self) -> Result<Summary, Failure> {
+        let (member, source) = (self.member()?, &self.source);
+        let opener = match source.find().await? {
+            Found::File(file, _scratch)
+                if self.at.is_some() || self.timeline.is_some() || self.follow =>
+            {
+                file.metadata().map_err(|error| failed(&file, &error))?;
+                return Err(Failure::usage(
+                    "--at, --timeline and --follow need a backup archive. A snapshot file has only \
+                     one state.",
+                ));
+            }
+            Found::File(file, _scratch) => {
+                return source.read(&file, "Restoring", |it| {
+                    it.restore(&member, self.bump_revision)
+                });
+            }
+            Found::Archive(_) if source.skip_hash_check => {
+                let why =
+                    "the checksums of an archive cannot be skipped. Remove --skip-hash-check.";
+                return Err(Failure::usage(why));
+            }
+            Found::Archive(opener) => opener,
+        };
+        let staging = Staging::new(&member).map_err(|error| failed(&source.file, &error))?;
+        staging.temporary_dirs().for_each(interrupt::remove_on_exit);
+        let to = staging.destination().clone();
+        let restored = if self.follow {
+            standby::follow(opener, self.timeline, to).await?
+        } else {
+            let wanted = archive::selector(self.at, self.timeline);
+            let job = move |observer: restore::Observer<'_>| {
+                restore::restore(&opener()?, &wanted, &to, observer)
+            };
+            archive::work("Restoring", job).await?
+        };
+        let spinner = progress::spinner("Creating the member");
+        let (position, bump) = (restored.point.position, restored.bump(self.bump_revision));
+        let summary = staging.finish(&position.to_string(), bump);
+        spinner.finish_and_clear();
+        let summary = summary.map_err(|error| failed(&source.file, &error))?;
+        archive::describe(if self.follow { "Promoted" } else { "Restored" }, &restored);
+        Ok(summary)
+    }
+
     fn member(&self) -> Result<NodeConfig, Failure> {
         if self
             .mark_compacted

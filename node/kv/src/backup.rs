@@ -3,6 +3,7 @@
 use super::auth::{AuthStatus, Permission, Row, User};
 use super::error::{Error, Fatal};
 use super::leases::Lease;
+use super::provenance::Made;
 use super::reader::Reader;
 use super::types::{KeyValue, LeaseId};
 use quorate_base::codec::{Codec, encoded};
@@ -10,7 +11,7 @@ use quorate_base::env::Disk;
 use quorate_raft::{LogIndex, SnapshotMeta};
 use quorate_storage::archive::Archive;
 use quorate_storage::revision_log::{
-    self, AppliedMark, MetaKind, Options, Record, RevisionLog, Snapshotter,
+    self, AppliedMark, LogReader, MetaKind, Options, Record, Recovered, RevisionLog, Snapshotter,
 };
 use std::sync::Arc;
 
@@ -32,6 +33,37 @@ impl Reader {
             snapshotter,
             at_least,
         }
+    }
+
+    /// Returns the revision log, from which a continuous backup reads the records.
+    pub fn log(&self) -> LogReader {
+        self.shared.log.clone()
+    }
+
+    /// Returns the timestamp of the last change, in milliseconds since 1970.
+    pub fn last_change_ms(&self) -> u64 {
+        self.shared.state.read().made_ms
+    }
+}
+
+/// Returns the timestamp of a record that changes keys, and `None` for any other.
+pub fn changed_at_ms(record: &Record<'_>) -> Option<u64> {
+    match *record {
+        Record::Put { made, .. }
+        | Record::Delete { made, .. }
+        | Record::DeleteRange { made, .. } => Some(Made::from_bits(made).unix_ms),
+        Record::Compaction { .. } | Record::Meta { .. } => None,
+    }
+}
+
+/// Returns the timestamp of a record that was found at startup, or 0 if it has none.
+pub fn recovered_at_ms(record: &Recovered<'_>) -> u64 {
+    match *record {
+        Recovered::Put { made, .. }
+        | Recovered::Delete { made, .. }
+        | Recovered::DeleteRange { made, .. }
+        | Recovered::Compaction { made, .. } => Made::from_bits(made).unix_ms,
+        Recovered::Meta { .. } => 0,
     }
 }
 

@@ -5,11 +5,13 @@
 
 use quorate_storage::revision_log::Record;
 
+/// The digest of all records so far, as a mark of the revision log stores it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Digest(pub(super) u64);
+pub struct Digest(pub u64);
 
 impl Digest {
-    pub(super) fn add(&mut self, record: &Record<'_>) {
+    /// Folds in the next record.
+    pub fn add(&mut self, record: &Record<'_>) {
         match *record {
             Record::Put {
                 key,

@@ -80,10 +80,11 @@ mod tests;
 
 pub use access::{Access, Granted};
 pub use alarms::{Alarm, AlarmKind};
-pub use backup::{Import, Imported};
+pub use backup::{Backup, Import, Imported, changed_at_ms, recovered_at_ms};
 pub use browse::{Browse, CHILDREN_MAX, Child, Page};
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};
 pub use compactor::{Compactor, Progress, Pruned};
+pub use digest::Digest;
 pub use error::{Error, Fatal};
 pub use events::{Cursor, Event, Write};
 pub use gate::{Inadmissible, admit};

@@ -188,6 +188,29 @@ pub struct Tracing {
     pub per_million: u32,
 }
 
+/// The settings of continuous backup. The files are read again when they change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Backup {
+    /// The archive: `s3://`, `gs://`, `az://` or `file://`.
+    pub url: String,
+    /// The URL of a compatible server, instead of the cloud provider's.
+    pub endpoint: Option<String>,
+    /// The S3 region.
+    pub region: Option<String>,
+    /// CA certificates that are trusted in addition to the system's.
+    pub ca_file: Option<PathBuf>,
+    /// A file of `NAME=VALUE` lines, or a directory with one file per name.
+    pub credentials: Option<PathBuf>,
+    /// Whether to use the credentials of the environment, such as a workload identity.
+    pub ambient_credentials: bool,
+    /// The encryption keys, one per line. The first one encrypts.
+    pub key_file: Option<PathBuf>,
+    /// The time between two uploads, in ms.
+    pub interval_ms: u64,
+    /// How far back the archive reaches, in ms. `None` deletes nothing.
+    pub retention_ms: Option<u64>,
+}
+
 /// Everything that `run` needs. Each value has been checked by whoever built it.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -290,6 +313,8 @@ pub struct NodeConfig {
     pub max_feature_level: Option<u32>,
     /// How long all members must have supported a higher feature level before it rises, in ms.
     pub rollback_window_ms: u64,
+    /// Continuous backup, if it is enabled.
+    pub backup: Option<Backup>,
 }
 
 impl NodeConfig {
@@ -345,6 +370,7 @@ impl NodeConfig {
             strict_reconfig_check: true,
             max_feature_level: None,
             rollback_window_ms: 24 * 3_600_000,
+            backup: None,
         }
     }
 }

@@ -12,10 +12,12 @@ use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
 use crate::reply::Reply;
 use crate::types::{
-    AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Recover, RequestError,
+    AdminError, Bootstrap, CanStop, Join, MemberStatus, MembershipView, Origin, Recover,
+    RequestError,
 };
 use quorate_kv::auth::Credentials;
 use quorate_kv::{self as kv, Caller, Command, Inadmissible, RequestId};
+use quorate_storage::revision_log::Hold;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
@@ -124,6 +126,11 @@ impl Handle {
         &self.shared.volume
     }
 
+    /// Returns the hold on records that are not archived yet, if continuous backup is enabled.
+    pub fn backup_hold(&self) -> Option<&Arc<Hold>> {
+        self.shared.backup_hold.as_ref()
+    }
+
     /// Where the member stands; replaced after every turn of its loop that changed something.
     pub fn status(&self) -> Arc<MemberStatus> {
         self.shared.status.load_full()
@@ -131,8 +138,21 @@ impl Handle {
 
     /// Makes this node the only member of a new cluster. Repeating the same call succeeds.
     pub async fn bootstrap(&self, bootstrap: Bootstrap) -> Result<(), AdminError> {
-        self.admin(|reply| AdminCall::Bootstrap { bootstrap, reply })
-            .await
+        self.bootstrap_from(bootstrap, Origin::Empty).await
+    }
+
+    /// Like [`Handle::bootstrap`], but the cluster can start with restored data.
+    pub async fn bootstrap_from(
+        &self,
+        bootstrap: Bootstrap,
+        origin: Origin,
+    ) -> Result<(), AdminError> {
+        self.admin(|reply| AdminCall::Bootstrap {
+            bootstrap,
+            origin,
+            reply,
+        })
+        .await
     }
 
     /// Makes this node a member that was added. Repeating the same call succeeds.

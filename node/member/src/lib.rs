@@ -43,7 +43,7 @@ pub mod tls;
 pub mod transport;
 mod types;
 
-pub use driver::history::HISTORY_DIR;
+pub use driver::history::{HISTORY_DIR, RESTORE_DIR, remove_tree};
 pub use handle::Handle;
 pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};
@@ -52,6 +52,6 @@ pub use lifecycle::running::Running;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use types::{
-    AdminError, Bootstrap, Join, MemberStatus, MembershipView, Phase, Recover, RequestError, Role,
-    Versions,
+    AdminError, Bootstrap, Join, MemberStatus, MembershipView, Origin, Phase, Recover,
+    RequestError, Role, Versions,
 };

@@ -13,10 +13,12 @@ use quorate_api::limits::ETCD_VERSION;
 
 #[macro_use]
 mod family;
+mod backup;
 mod member;
 mod process;
 mod tls;
 
+pub use backup::BackupMetrics;
 pub use member::{ApplyOp, ApplyTimes, MemberMetrics, NetworkMetrics, PeerMetrics, StorageMetrics};
 pub use tls::{TlsMetrics, TlsPortMetrics};
 
@@ -54,6 +56,8 @@ pub struct Metrics {
     pub server: ServerMetrics,
     /// Metrics for certificates and TLS handshakes.
     pub tls: TlsMetrics,
+    /// Metrics for continuous backup.
+    pub backup: BackupMetrics,
     process: process::ProcessMetrics,
 }
 
@@ -245,6 +249,7 @@ impl Default for Metrics {
         let network = NetworkMetrics::new(&registry);
         let server = ServerMetrics::new(&registry);
         let tls = TlsMetrics::new(&registry);
+        let backup = BackupMetrics::new(&registry);
         let process = process::ProcessMetrics::new(&registry);
         gauge_vec(
             &registry,
@@ -269,6 +274,7 @@ impl Default for Metrics {
             network,
             server,
             tls,
+            backup,
             process,
         }
     }
@@ -348,6 +354,7 @@ mod tests {
             StorageMetrics::ROWS,
             NetworkMetrics::ROWS,
             TlsMetrics::ROWS,
+            BackupMetrics::ROWS,
         ];
         let mut rows: Vec<String> = groups
             .iter()

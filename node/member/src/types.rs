@@ -365,6 +365,18 @@ pub struct Bootstrap {
     pub peer_urls: Vec<String>,
 }
 
+/// The data that a new cluster starts with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// No data.
+    Empty,
+    /// The revision log in [`RESTORE_DIR`](crate::RESTORE_DIR).
+    Restored {
+        /// The amount by which the revision increases.
+        bump: u64,
+    },
+}
+
 /// `Join`: this node becomes a member that has been added to a running cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {

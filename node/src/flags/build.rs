@@ -2,7 +2,7 @@
 
 use super::error::UsageError;
 use super::read::Raw;
-use super::{hot, observing, tls, tokens, urls};
+use super::{backup, hot, observing, tls, tokens, urls};
 use crate::config::{
     Comparing, Discovery, InitialMember, InitialState, NodeConfig, REQUEST_BYTES_MAX, Start,
 };
@@ -335,6 +335,7 @@ fn with_switches(raw: &Raw, mut config: NodeConfig) -> Result<NodeConfig, UsageE
     config.cors = urls::origins("cors", raw.text("cors"))?;
     observing::configure(raw, &mut config)?;
     config.comparison = comparing(raw)?;
+    config.backup = backup::settings(raw)?;
     config.reuses_ports = raw.bool("socket-reuse-port")?;
     let ms = |flag| raw.duration_ms(flag);
     config.ping_timeout_ms = ms("grpc-keepalive-timeout")?;

@@ -21,6 +21,7 @@
 //!
 //! Must not know: sockets, disks, the member.
 
+mod backup;
 mod build;
 mod common_names;
 mod compaction;

@@ -190,6 +190,24 @@ const FLAGS: &[Flag] = &[
     flag("history-authors", "true", Bool, Served,
         "record the author of each write through this member: user or certificate name, and \
          address"),
+    // Continuous backup.
+    flag("backup-url", "", Text, Served,
+        "archive for continuous backup: s3://, gs://, az://, or file:// on a volume that all \
+         members share"),
+    flag("backup-endpoint", "", Text, Served,
+        "URL of a compatible server, instead of the cloud provider's"),
+    flag("backup-region", "", Text, Served, "S3 region (default: us-east-1)"),
+    flag("backup-ca-file", "", Text, Served,
+        "CA that verifies the bucket's server, in addition to the system's"),
+    flag("backup-credentials", "", Text, Served,
+        "file of NAME=VALUE lines, or directory with one file per name; reloaded on change"),
+    flag("backup-ambient-credentials", "false", Bool, Served,
+        "use the credentials of the environment, such as a workload identity"),
+    flag("backup-key-file", "", Text, Served,
+        "encryption keys, one per line; the first encrypts; reloaded on change"),
+    flag("backup-interval", "5s", Text, Served, "time between uploads, 1s to 1h"),
+    flag("backup-retention", "7d", Text, Served,
+        "how far back the archive reaches, at least 1h; 0 deletes nothing"),
     // Timing and limits.
     flag("heartbeat-interval", "100", Number, Served,
         "interval between the leader's heartbeats, in milliseconds"),

@@ -46,6 +46,7 @@ impl Call<'_> {
     pub async fn bootstrap(self, bootstrap: Bootstrap) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(bootstrap.cluster_uuid, bootstrap.member_id);
+        service.discard_restore().await?;
         service.handle.bootstrap(bootstrap).await?;
         Ok(already)
     }
@@ -54,6 +55,7 @@ impl Call<'_> {
     pub async fn join(self, join: Join) -> Result<bool, AdminError> {
         let service = &self.client.service;
         let already = service.is_member(join.cluster_uuid, join.member_id);
+        service.discard_restore().await?;
         service.handle.join(join).await?;
         Ok(already)
     }
@@ -167,7 +169,7 @@ impl Call<'_> {
 }
 
 impl Service {
-    fn is_member(&self, cluster_uuid: [u8; 16], member_id: u64) -> bool {
+    pub(super) fn is_member(&self, cluster_uuid: [u8; 16], member_id: u64) -> bool {
         let member = self.member();
         member.cluster_uuid == Some(cluster_uuid) && member.member_id == member_id
     }

@@ -5,6 +5,7 @@ use super::errors::{self, Status};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
 use super::watch::hub::Hub;
+use crate::backup::Backups;
 use crate::config::{Comparing, NodeConfig, Start, Tokens};
 use crate::jwt::Jwt;
 use crate::settings::Settings;
@@ -76,10 +77,12 @@ pub struct Config {
     pub certificates_are_users: bool,
     /// Whether an empty data directory joins a cluster by the flags, without the admin service.
     pub starts_from_flags: bool,
+    /// The node's continuous backup and restore.
+    pub backups: Backups,
 }
 
 impl Config {
-    /// Derives the service settings from `node`. Leaves `jwt` unset for the caller to load.
+    /// Derives the service settings from `node`. The caller sets `jwt` and `backups`.
     pub fn of(node: &NodeConfig) -> Self {
         Self {
             epoch: node.epoch,
@@ -101,6 +104,7 @@ impl Config {
             takes_passwords: node.tokens != Tokens::Off,
             certificates_are_users: node.certificates_are_users,
             starts_from_flags: node.start != Start::Managed,
+            backups: Backups::default(),
         }
     }
 }

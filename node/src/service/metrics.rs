@@ -9,6 +9,9 @@ impl Service {
     pub fn render_metrics(&self) -> String {
         picture(self, &self.standing());
         volume(self);
+        let backups = &self.config.backups;
+        backups.archiver.iter().for_each(|it| it.update_metrics());
+        backups.restorer.iter().for_each(|it| it.update_metrics());
         let of = &self.metrics.server;
         let comparison = self.config.comparison;
         for (name, stage, is_on) in [

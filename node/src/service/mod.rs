@@ -16,12 +16,13 @@
 //! representation.
 //!
 //! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`, `history`,
-//! `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//! `backup`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
 mod admin;
 mod auth;
+mod backup;
 pub(crate) mod budget;
 mod call;
 mod cluster;

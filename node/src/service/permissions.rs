@@ -33,6 +33,7 @@ pub(super) enum Request<'a> {
     /// Each is shown what it may read.
     Browse,
     SlowRequests,
+    BackupStatus,
     Grant,
     Revoke(LeaseId),
     KeepAlive(LeaseId),
@@ -45,7 +46,7 @@ pub(super) enum Request<'a> {
     MemberChange,
     Status,
     Alarms,
-    /// Changing alarms, defragmenting, hashing, downgrades, moving the leader.
+    /// Changing alarms, defragmenting, hashing, downgrades, moving the leader, backups.
     Maintenance,
     Snapshot,
     Authenticate,
@@ -88,6 +89,7 @@ impl<'a> Request<'a> {
             | Self::Maintenance
             | Self::Snapshot
             | Self::SlowRequests
+            | Self::BackupStatus
             | Self::AuthListing
             | Self::AuthManagement => Access::Root,
         }
@@ -112,6 +114,7 @@ impl<'a> Request<'a> {
             | Self::RevisionAt
             | Self::Browse
             | Self::SlowRequests
+            | Self::BackupStatus
             | Self::TimeToLive { .. }
             | Self::Leases
             | Self::MemberList

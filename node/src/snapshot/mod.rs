@@ -6,21 +6,23 @@
 mod bolt;
 mod error;
 mod etcd;
+mod staging;
 
 pub use error::Error;
+// For the `quorate` binary. It is not part of the library's API.
+#[doc(hidden)]
+pub use staging::Staging;
 
-use crate::config::{InitialState, NodeConfig, Start};
-use quorate_base::env::real::{RealDisk, SystemRng};
-use quorate_base::env::{Disk, Rng};
+use crate::config::NodeConfig;
+use quorate_backup::restore::Destination;
+use quorate_base::env::real::RealDisk;
 use quorate_kv::{Import, Revision, Store};
-use quorate_member::{HISTORY_DIR, LifecycleError, WAL_DIR, adopt_history, from_static_list};
-use quorate_storage::DataDir;
+use quorate_member::HISTORY_DIR;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
-use quorate_storage::revision_log::Options;
 use sha2::{Digest, Sha256};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// More than any cluster makes in years, and far from overflowing.
@@ -40,31 +42,6 @@ pub struct Summary {
     pub leases: usize,
     /// How many users exist then.
     pub users: usize,
-}
-
-/// A restored log, which is moved into `--wal-dir` when it is complete.
-struct WalScratch {
-    dir: PathBuf,
-    scratch: tempfile::TempDir,
-}
-
-impl WalScratch {
-    fn new(dir: PathBuf) -> Result<Self, Error> {
-        if dir.join(WAL_DIR).exists() {
-            return Err(Error::Occupied(dir.join(WAL_DIR)));
-        }
-        fs::create_dir_all(&dir)?;
-        let scratch = tempfile::TempDir::with_prefix_in("restoring-", &dir)?;
-        Ok(Self { dir, scratch })
-    }
-
-    fn finish(self, data_dir: &Path) -> io::Result<()> {
-        fs::rename(self.scratch.path().join(WAL_DIR), self.dir.join(WAL_DIR))?;
-        File::open(&self.dir)?.sync_all()?;
-        RealDisk::new(data_dir)
-            .with_outlier(WAL_DIR, &self.dir)?
-            .link_outlier()
-    }
 }
 
 /// A snapshot file whose checksum has been looked at.
@@ -113,8 +90,9 @@ impl Snapshot {
     /// It could not be restored.
     pub fn summary(self) -> Result<Summary, Error> {
         let scratch = tempfile::tempdir()?;
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(scratch.path().join("data")));
-        Ok(self.unpack(&disk)?.2)
+        let to = Destination::new(Arc::new(RealDisk::new(scratch.path())), HISTORY_DIR, 0);
+        self.unpack(&to)?;
+        Ok(summarize(&to)?.1)
     }
 
     /// Makes the data directory of one member of a new cluster. All members must be restored from
@@ -124,88 +102,45 @@ impl Snapshot {
     /// # Errors
     /// Nothing is left behind then.
     pub fn restore(self, member: &NodeConfig, bump: u64) -> Result<Summary, Error> {
-        let Start::Static {
-            initial_cluster,
-            state: InitialState::New,
-            token,
-        } = &member.start
-        else {
-            return Err(Error::NoNewCluster);
-        };
-        let target = std::path::absolute(&member.data_dir)?;
-        let is_free = match fs::read_dir(&target) {
-            Ok(mut entries) => entries.next().is_none(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        let parent = target.parent().filter(|_| is_free);
-        let parent = parent.ok_or_else(|| Error::Occupied(target.clone()))?;
-        // Two lives of a cluster under one identity would mix their logs. Members that are restored
-        // apart have only the token to tell this life from another of the same file.
-        let is_alone = initial_cluster.iter().all(|it| it.name == member.name);
-        let life = match token.as_str() {
-            _ if is_alone => SystemRng::open()?.next_u64().to_string(),
-            "" | "etcd-cluster" => return Err(Error::NoToken),
-            token => token.to_owned(),
-        };
-        let token = format!("{life} {:x?} {bump}", self.digest);
-        let new = from_static_list(
-            &member.name,
-            &member.advertise_peer_urls,
-            initial_cluster,
-            &token,
-        )
-        .map_err(LifecycleError::from)?;
-
-        fs::create_dir_all(parent)?;
-        let scratch = tempfile::TempDir::with_prefix_in("restoring-", parent)?;
-        let made = scratch.path().join("data");
-        let wal = crate::data_dir::separate_wal_dir(member);
-        if let Some(inside) = wal.as_ref().filter(|dir| dir.starts_with(&target)) {
-            let why = format!("--wal-dir {inside:?} is inside the data directory; remove the flag");
-            return Err(io::Error::other(why).into());
-        }
-        let wal = wal.map(WalScratch::new).transpose()?;
-        let disk: Arc<dyn Disk> = Arc::new(match &wal {
-            Some(wal) => RealDisk::new(&made).with_outlier(WAL_DIR, wal.scratch.path())?,
-            None => RealDisk::new(&made),
-        });
-        let (mut dir, store, summary) = self.unpack(&disk)?;
-        adopt_history(&disk, &mut dir, store, &new, bump.min(BUMP_MAX))?;
-        wal.map(|wal| wal.finish(&made)).transpose()?;
-        fs::rename(made, &target).map_err(|source| Error::Rename(target.clone(), source))?;
-        File::open(parent)?.sync_all()?;
-        Ok(summary)
+        let (staging, source) = (Staging::new(member)?, format!("{:x?}", self.digest));
+        self.unpack(staging.destination())?;
+        staging.finish(&source, bump)
     }
 
-    fn unpack(mut self, disk: &Arc<dyn Disk>) -> Result<(DataDir, Store, Summary), Error> {
-        let (dir, _) = DataDir::open(
-            Arc::clone(disk),
-            &mut SystemRng::open()?,
-            std::process::id(),
-        )?;
-        let options = Options {
-            background: false,
-            identity: dir.boot_nonce(),
-            ..Options::default()
-        };
+    fn unpack(mut self, to: &Destination) -> Result<(), Error> {
         let mut magic = [0; ARCHIVE_MAGIC.len()];
         self.file.read_exact(&mut magic).or(Err(Error::Unknown))?;
         if magic == ARCHIVE_MAGIC {
-            unpack_archive(self.file, Arc::clone(disk), HISTORY_DIR, &options)?;
-        } else {
-            let mut import = Import::begin(Arc::clone(disk), HISTORY_DIR, options)?;
-            etcd::read(self.file, &mut |imported| Ok(import.add(imported)?))?;
-            import.flush()?;
+            return Ok(unpack_archive(
+                self.file,
+                Arc::clone(&to.disk),
+                to.dir,
+                &to.options,
+            )?);
         }
-        let (store, _) = Store::open(Arc::clone(disk), HISTORY_DIR, options)?;
-        let reader = store.reader();
-        let summary = Summary {
-            revision: reader.revision().0,
-            hash: reader.hash_kv(Revision(0)).map_err(io::Error::other)?.hash,
-            keys: reader.keys_total(),
-            leases: reader.leases().len(),
-            users: reader.auth().user_names().len(),
-        };
-        Ok((dir, store, summary))
+        let mut import = Import::begin(Arc::clone(&to.disk), to.dir, to.options)?;
+        etcd::read(self.file, &mut |imported| Ok(import.add(imported)?))?;
+        Ok(import.flush()?)
     }
+}
+
+/// Converts a snapshot file in a real data directory into a revision log.
+pub(crate) fn import(path: &str, to: &Destination) -> Result<(), String> {
+    let snapshot = Snapshot::open(Path::new(&to.disk.display(path)), true);
+    snapshot
+        .and_then(|it| it.unpack(to))
+        .map_err(|error| error.to_string())
+}
+
+fn summarize(restored: &Destination) -> Result<(Store, Summary), Error> {
+    let (store, _) = Store::open(Arc::clone(&restored.disk), restored.dir, restored.options)?;
+    let reader = store.reader();
+    let summary = Summary {
+        revision: reader.revision().0,
+        hash: reader.hash_kv(Revision(0)).map_err(io::Error::other)?.hash,
+        keys: reader.keys_total(),
+        leases: reader.leases().len(),
+        users: reader.auth().user_names().len(),
+    };
+    Ok((store, summary))
 }

@@ -45,6 +45,11 @@ impl Archive {
         }
     }
 
+    /// Returns the snapshot that the file holds.
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
     /// Bytes still to come, without the digest.
     pub fn remaining_bytes(&self) -> u64 {
         self.remaining_bytes

@@ -8,6 +8,7 @@
 //! | Revision log: live data, 50% dead data, two segments never fully compacted | 3 Q/2 + 2 V/256 |
 //! | A snapshot of it, arriving from the leader or held for a follower | 3 Q/2 + 2 V/256 |
 //! | One segment being rewritten and one being copied | 2 V/256 |
+//! | One segment that a continuous backup holds | V/256 |
 //! | The reserve | V/16 |
 //!
 //! A quota of a quarter of the volume therefore fits, and leaves an eighth for the file system. On

@@ -27,9 +27,21 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "quorate-backup",
+        &[
+            "quorate-raft",
+            "quorate-api",
+            "quorate-base",
+            "quorate-storage",
+            "quorate-kv",
+            "quorate-member",
+        ],
+    ),
+    (
         "quorate-node",
         &[
             "quorate-api",
+            "quorate-backup",
             "quorate-base",
             "quorate-storage",
             "quorate-kv",
@@ -39,7 +51,12 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("quorate-operator", &["quorate-api"]),
     (
         "quorate",
-        &["quorate-api", "quorate-node", "quorate-operator"],
+        &[
+            "quorate-api",
+            "quorate-backup",
+            "quorate-node",
+            "quorate-operator",
+        ],
     ),
     (
         "quorate-sim",
@@ -49,6 +66,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "quorate-storage",
             "quorate-kv",
             "quorate-member",
+            "quorate-backup",
             "quorate-node",
             "quorate-operator",
         ],
@@ -195,7 +213,7 @@ const OPERATOR: &[&str] = &[
 ];
 
 /// The most third-party packages in `Cargo.lock`. A commit that raises it gives the reason.
-const LOCKED_PACKAGES_MAX: usize = 410;
+const LOCKED_PACKAGES_MAX: usize = 436;
 
 /// `raft` must not be able to reach a clock, a disk, a socket or hash order.
 pub fn raft_is_pure() -> Result<Vec<Finding>> {

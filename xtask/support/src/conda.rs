@@ -21,7 +21,7 @@ pub fn program(package: &str, version: &str, program: &str) -> Result<Option<Pat
         &format!("{package}=={version}"),
     ];
     if let Err(error) = shell::output("micromamba", &args) {
-        eprintln!("{program} will be compiled, because conda-forge's is not available: {error:#}");
+        eprintln!("{program} is not available from conda-forge: {error:#}");
         return Ok(None);
     }
     Ok(Some(path))

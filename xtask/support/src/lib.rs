@@ -8,6 +8,7 @@ pub mod go;
 pub mod http;
 pub mod packages;
 pub mod releases;
+pub mod s3;
 pub mod shell;
 pub mod transcript;
 pub mod wait;

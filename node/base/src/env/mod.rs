@@ -6,7 +6,7 @@
 //! ```text
 //!           member, state machine, storage
 //!                         │
-//!      Clock, Disk, Network, Rng, threads, locks
+//!  Clock, Disk, Network, Bucket, Rng, threads, locks
 //!              ┌──────────┴──────────┐
 //!            real                   sim
 //!     (operating system)    (tests and simulator)
@@ -19,11 +19,14 @@
 //! Client connections do not use these interfaces: `server` has its own sockets. The interfaces do
 //! not know who calls them, or what is stored or sent.
 
+mod bucket;
 pub mod locks;
 pub mod real;
 #[cfg(feature = "sim")]
 pub mod sim;
 pub mod threads;
+
+pub use bucket::{Bucket, BucketError, Object};
 
 use std::future::Future;
 use std::io;

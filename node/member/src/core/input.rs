@@ -4,7 +4,9 @@
 
 use crate::peer::{ForwardRefusal, HelloRefusal, LeaseQuestion, MemberRequest, PeerMessage};
 use crate::reply::Reply;
-use crate::types::{AdminError, Bootstrap, CanStop, Join, MembershipView, Recover, RequestError};
+use crate::types::{
+    AdminError, Bootstrap, CanStop, Join, MembershipView, Origin, Recover, RequestError,
+};
 use quorate_kv as kv;
 use quorate_raft::Term;
 use std::sync::Arc;
@@ -54,6 +56,7 @@ pub enum Input {
 pub enum AdminCall {
     Bootstrap {
         bootstrap: Bootstrap,
+        origin: Origin,
         reply: AdminReply<()>,
     },
     Join {

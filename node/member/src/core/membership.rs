@@ -26,7 +26,9 @@ const PENDING_ELECTIONS: u64 = 2;
 impl Core {
     pub(super) fn admin(&mut self, call: AdminCall) {
         match call {
-            AdminCall::Bootstrap { bootstrap, reply } => {
+            AdminCall::Bootstrap {
+                bootstrap, reply, ..
+            } => {
                 let same = bootstrap.cluster_uuid == self.config.cluster_uuid
                     && bootstrap.member_id == self.id();
                 reply.send(self.already_joined(same));

@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// The subdirectory of the data directory that holds the revision log.
 pub const HISTORY_DIR: &str = "history";
+/// Where an unjoined node keeps a restored revision log until it bootstraps its cluster.
+pub const RESTORE_DIR: &str = "restore";
 /// Where a damaged history is kept until the member is whole again.
 pub const DAMAGED_HISTORY_DIR: &str = "history.damaged";
 
@@ -54,7 +56,7 @@ pub fn forget_damaged(disk: &dyn Disk) {
 }
 
 /// Removes a directory of directories of files.
-fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+pub fn remove_tree(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     if !disk.exists(dir)? || disk.remove(dir).is_ok() {
         return Ok(());
     }

@@ -180,6 +180,9 @@ impl Driver {
         self.shared.reader.store(reader);
         let clock = || Arc::clone(&self.shared.clock);
         let (inbox, metrics) = (self.shared.turns.inbox.clone(), Arc::clone(&self.metrics));
+        if let Some(hold) = &self.shared.backup_hold {
+            store.log().hold(hold);
+        }
         let threads = [
             compaction::start(store.compactor(), clock(), inbox, Arc::clone(&metrics)),
             scrub::start(store.log().scrubber(), clock(), metrics),

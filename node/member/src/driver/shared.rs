@@ -9,6 +9,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_kv as kv;
+use quorate_storage::revision_log::Hold;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use tokio::sync::Notify;
@@ -29,4 +30,6 @@ pub struct Shared {
     pub inbox_refused: IntCounter,
     pub clock: Arc<dyn Clock>,
     pub volume: Volume,
+    /// Set if the member backs up continuously.
+    pub backup_hold: Option<Arc<Hold>>,
 }

@@ -217,7 +217,7 @@ pub(super) fn write_identity(
 }
 
 /// Removes a directory with its files, whatever an interrupted attempt has left in it.
-fn clear(disk: &dyn Disk, dir: &str) -> Result<(), GenesisError> {
+pub(super) fn clear(disk: &dyn Disk, dir: &str) -> Result<(), GenesisError> {
     let clear_error = |path: &str| {
         let path = disk.display(path);
         move |source| GenesisError::Clear { path, source }

@@ -12,7 +12,7 @@ use crate::lifecycle::genesis::{FIRST_EPOCH, NewMember, WAL_DIR};
 use crate::lifecycle::{Idle, Lifecycle, refuse};
 use crate::transport;
 use crate::transport::{ConnectError, Dialer};
-use crate::types::{AdminError, Join, RequestError};
+use crate::types::{AdminError, Join, Origin, RequestError};
 use quorate_kv as kv;
 use quorate_raft::MemberId;
 use quorate_storage as storage;
@@ -84,13 +84,14 @@ impl Lifecycle {
             let aside = self.dir.displace(old.member_id, &parts).map_err(invalid)?;
             tracing::warn!(member = %old.member_id, aside, "moved the removed member's data aside");
         }
-        self.become_member(&NewMember {
+        let new = NewMember {
             cluster,
             member_id,
             epoch,
             first_entry: None,
             seeds: join.seeds.clone(),
-        })
+        };
+        self.become_member(&new, Origin::Empty)
     }
 
     /// etcd's `--initial-cluster-state existing`: asks the listed members for the membership and
@@ -139,7 +140,7 @@ impl Lifecycle {
                         first_entry: None,
                         seeds: others.iter().copied().cloned().collect(),
                     };
-                    self.create_member(&new)?;
+                    self.create_member(&new, Origin::Empty)?;
                     return Ok(Idle::Initialized);
                 }
             }

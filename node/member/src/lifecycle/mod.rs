@@ -37,11 +37,14 @@ use crate::driver::history::set_history_aside;
 use crate::driver::shared::Shared;
 use crate::lifecycle::epoch::is_fenced;
 use crate::lifecycle::error::LifecycleError;
-use crate::lifecycle::genesis::{GenesisError, NewMember};
+use crate::lifecycle::genesis::NewMember;
 use crate::metrics::Metrics;
 use crate::peer::url::authority;
 use crate::transport::{Dialer, Transport};
-use crate::types::{AdminError, MemberStatus, MembershipView, Phase, RequestError, Role, Versions};
+use crate::types::{
+    AdminError, Bootstrap, MemberStatus, MembershipView, Origin, Phase, RequestError, Role,
+    Versions,
+};
 use quorate_base::env::Environment;
 use quorate_base::env::locks::Mutex;
 use quorate_raft::mark;
@@ -139,7 +142,7 @@ impl Lifecycle {
                                 (&self.config.name, &self.config.advertise_peer_urls);
                             let new =
                                 genesis::from_static_list(name, urls, &initial_cluster, &token)?;
-                            self.create_member(&new)?;
+                            self.create_member(&new, Origin::Empty)?;
                             Idle::Initialized
                         }
                         InitialState::Existing => {
@@ -195,9 +198,13 @@ impl Lifecycle {
         }
     }
 
-    fn create_member(&mut self, new: &NewMember) -> Result<(), GenesisError> {
+    fn create_member(&mut self, new: &NewMember, origin: Origin) -> Result<(), LifecycleError> {
         let mut seen = self.seen.lock();
-        let opened = genesis::create_member(&self.env.disk, &mut self.dir, &mut seen, new)?;
+        let (disk, dir) = (&self.env.disk, &mut self.dir);
+        let opened = match origin {
+            Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
+            Origin::Restored { bump } => restore::adopt_restored(disk, dir, &mut seen, new, bump)?,
+        };
         // Before a peer can be added to the new list. Requests wait until the member runs.
         self.shared
             .status
@@ -232,16 +239,12 @@ impl Lifecycle {
                         return Ok(Idle::Stopped);
                     }
                     Event::Failed(reason) => return Err(LifecycleError::Failed(reason)),
-                    Event::Input(Input::Admin(AdminCall::Bootstrap { bootstrap, reply }))
-                        if self.dir.identity().is_none() =>
-                    {
-                        let urls = match bootstrap.peer_urls.as_slice() {
-                            [] => &self.config.advertise_peer_urls,
-                            urls => urls,
-                        };
-                        let (uuid, epoch) = (bootstrap.cluster_uuid, self.config.epoch);
-                        let new = genesis::bootstrap(uuid, epoch, bootstrap.member_id, urls);
-                        let result = self.become_member(&new);
+                    Event::Input(Input::Admin(AdminCall::Bootstrap {
+                        bootstrap,
+                        origin,
+                        reply,
+                    })) if self.dir.identity().is_none() => {
+                        let result = self.bootstrap(&bootstrap, origin);
                         if self.answer_attempt(result, reply)? {
                             return Ok(Idle::Initialized);
                         }
@@ -274,6 +277,16 @@ impl Lifecycle {
                 }
             }
         }
+    }
+
+    fn bootstrap(&mut self, bootstrap: &Bootstrap, origin: Origin) -> Result<(), AdminError> {
+        let urls = match bootstrap.peer_urls.as_slice() {
+            [] => &self.config.advertise_peer_urls,
+            urls => urls,
+        };
+        let (uuid, epoch) = (bootstrap.cluster_uuid, self.config.epoch);
+        let new = genesis::bootstrap(uuid, epoch, bootstrap.member_id, urls);
+        self.become_member(&new, origin)
     }
 
     /// Answers a `Bootstrap` or `Join`, and returns whether this node is a member now.
@@ -325,7 +338,7 @@ impl Lifecycle {
         }
     }
 
-    pub fn become_member(&mut self, new: &NewMember) -> Result<(), AdminError> {
+    pub fn become_member(&mut self, new: &NewMember, origin: Origin) -> Result<(), AdminError> {
         if new.member_id == 0 || new.cluster.uuid == [0; 16] {
             let text = "the member ID and the cluster UUID must not be zero; choose random values";
             return Err(AdminError::Invalid(text.to_owned()));
@@ -334,7 +347,7 @@ impl Lifecycle {
         if let Some(bad) = urls.iter().find(|url| authority(url).is_err()) {
             return Err(AdminError::InvalidPeerUrls { url: bad.clone() });
         }
-        self.create_member(new)
+        self.create_member(new, origin)
             .map_err(|error| AdminError::Invalid(error.to_string()))
     }
 

@@ -4,14 +4,16 @@
 //! The new cluster's first entry directly follows the old cluster's last entry, as if a snapshot
 //! had been installed. This module does not read snapshot files.
 
+use crate::driver::history::{HISTORY_DIR, RESTORE_DIR};
 use crate::lifecycle::error::LifecycleError;
-use crate::lifecycle::genesis::{NewMember, WAL_DIR, write_identity};
+use crate::lifecycle::genesis::{NewMember, WAL_DIR, clear, write_identity};
 use quorate_base::env::Disk;
 use quorate_kv::Store;
 use quorate_raft::{
     EntryId, HardState, Membership, Payload, Persist, PersistId, SnapshotMeta, Term,
 };
-use quorate_storage::{DataDir, PeersSeen, Wal, WalOptions};
+use quorate_storage::revision_log::Options;
+use quorate_storage::{DataDir, PeersSeen, Recovered, Wal, WalOptions};
 use std::sync::Arc;
 
 /// Makes `dir` the directory of `new`; durable on return.
@@ -22,6 +24,43 @@ pub fn adopt_history(
     new: &NewMember,
     bump: u64,
 ) -> Result<(), LifecycleError> {
+    let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
+    adopt(disk, dir, &mut seen, store, new, bump).map(drop)
+}
+
+/// Makes the revision log in [`RESTORE_DIR`] that of `new`. After a failure or a crash the
+/// directory is still unjoined, and has to be restored again.
+pub(super) fn adopt_restored(
+    disk: &Arc<dyn Disk>,
+    dir: &mut DataDir,
+    seen: &mut PeersSeen,
+    new: &NewMember,
+    bump: u64,
+) -> Result<(Wal, Recovered), LifecycleError> {
+    clear(&**disk, WAL_DIR)?;
+    clear(&**disk, HISTORY_DIR)?;
+    let moved = disk.rename(RESTORE_DIR, HISTORY_DIR);
+    moved.and_then(|()| disk.sync_dir("")).map_err(|error| {
+        let path = disk.display(RESTORE_DIR);
+        LifecycleError::Failed(format!("cannot move the restored data in {path}: {error}"))
+    })?;
+    let options = Options {
+        background: false,
+        identity: !dir.boot_nonce(),
+        ..Options::default()
+    };
+    let (store, _) = Store::open(Arc::clone(disk), HISTORY_DIR, options)?;
+    adopt(disk, dir, seen, store, new, bump)
+}
+
+fn adopt(
+    disk: &Arc<dyn Disk>,
+    dir: &mut DataDir,
+    seen: &mut PeersSeen,
+    store: Store,
+    new: &NewMember,
+    bump: u64,
+) -> Result<(Wal, Recovered), LifecycleError> {
     let Some(Payload::Membership {
         membership,
         context,
@@ -43,15 +82,18 @@ pub fn adopt_history(
     let level = store.feature_level();
     store.hand_to_new_cluster(&first, context, bump)?;
     let options = WalOptions::new(dir.directory_id(), dir.incarnation());
-    let (mut wal, _) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
+    let (mut wal, mut recovered) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
+    recovered.hard_state = HardState { term, vote: None };
     wal.append(&[Persist {
         id: PersistId(0),
-        hard_state: Some(HardState { term, vote: None }),
+        hard_state: Some(recovered.hard_state),
         entries: Vec::new(),
     }])?;
     wal.save_base(&first)?;
     wal.sync()?;
-    let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
-    write_identity(dir, &mut seen, new)?;
-    Ok(dir.feature_level_writer().raise(level)?)
+    recovered.commit = first.last;
+    recovered.base = Some(first);
+    write_identity(dir, seen, new)?;
+    dir.feature_level_writer().raise(level)?;
+    Ok((wal, recovered))
 }

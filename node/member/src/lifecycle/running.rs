@@ -20,6 +20,7 @@ use quorate_base::env::Environment;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, spawn};
 use quorate_base::feature_level::FeatureLevel;
+use quorate_storage::revision_log::Hold;
 use quorate_storage::{self as storage, DataDir, PeersSeen};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -67,6 +68,8 @@ impl Running {
             request_bytes_max: config.max_request_bytes.min(REQUEST_BYTES_MAX),
             clock: Arc::clone(&env.clock),
             volume: Volume::new(Arc::clone(&env.disk), Arc::clone(&env.clock)),
+            backup_hold: (config.backup.is_some())
+                .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
         });
         let sink = Arc::new(PeerSink::new(
             Arc::clone(&shared),

@@ -100,6 +100,7 @@ impl Solo {
                 reader: ArcSwapOption::new(reader),
                 boot_nonce: 1,
                 applied: Notify::new(),
+                backup_hold: None,
                 is_watched: false.into(),
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),

@@ -3,6 +3,7 @@
 //!
 //! Must not know: sockets, how a membership change works.
 
+use super::backup;
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
     RequestError, Service, Shortage, Standing, Status, Terms,
@@ -57,19 +58,29 @@ impl Admin for AdminService {
         &self,
         request: Request<pb::BootstrapRequest>,
     ) -> Answer<pb::BootstrapResponse> {
-        let asked = request.get_ref();
-        let bootstrap = Bootstrap {
-            cluster_uuid: uuid_of("cluster_uuid", &asked.cluster_uuid)?,
-            member_id: id_of("member_id", asked.member_id)?,
-            peer_urls: asked.peer_urls.clone(),
-        };
-        let already = call(&request).bootstrap(bootstrap).await.map_err(failed)?;
-        let member = self.service.member();
-        Ok(Response::new(pb::BootstrapResponse {
-            already,
-            cluster_id: member.cluster_id,
-            config_index: member.membership_index,
-        }))
+        let already = call(&request)
+            .bootstrap(bootstrap(request.get_ref())?)
+            .await;
+        Ok(bootstrapped(self, already.map_err(failed)?))
+    }
+
+    async fn restore(&self, request: Request<pb::RestoreRequest>) -> Answer<pb::RestoreResponse> {
+        let asked = backup::restore_request(request.get_ref().clone());
+        let asked = asked.map_err(tonic::Status::invalid_argument)?;
+        call(&request).restore(asked).map_err(failed)?;
+        Ok(Response::new(pb::RestoreResponse {}))
+    }
+
+    async fn bootstrap_restored(
+        &self,
+        request: Request<pb::BootstrapRestoredRequest>,
+    ) -> Answer<pb::BootstrapResponse> {
+        let asked = request.get_ref().clone();
+        let bootstrap = bootstrap(&asked.bootstrap.unwrap_or_default())?;
+        let already = call(&request)
+            .bootstrap_restored(bootstrap, asked.position)
+            .await;
+        Ok(bootstrapped(self, already.map_err(failed)?))
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinResponse> {
@@ -172,6 +183,23 @@ impl Admin for AdminService {
             .map_err(wire)?;
         Ok(Response::new(pb::BriefResponse {}))
     }
+}
+
+fn bootstrap(asked: &pb::BootstrapRequest) -> Result<Bootstrap, tonic::Status> {
+    Ok(Bootstrap {
+        cluster_uuid: uuid_of("cluster_uuid", &asked.cluster_uuid)?,
+        member_id: id_of("member_id", asked.member_id)?,
+        peer_urls: asked.peer_urls.clone(),
+    })
+}
+
+fn bootstrapped(admin: &AdminService, already: bool) -> Response<pb::BootstrapResponse> {
+    let member = admin.service.member();
+    Response::new(pb::BootstrapResponse {
+        already,
+        cluster_id: member.cluster_id,
+        config_index: member.membership_index,
+    })
 }
 
 fn declared(asked: pb::DeclareAuthRequest) -> Result<Declared, tonic::Status> {
@@ -317,6 +345,8 @@ fn identity(admin: &AdminService) -> pb::IdentityResponse {
         applied: member.applied,
         feature_level: member.versions.feature_level.0,
         room: Some(room(&service.standing())),
+        backup: service.backup_report().map(backup::state),
+        restore: service.restore_progress().map(backup::restore_progress),
     }
 }
 

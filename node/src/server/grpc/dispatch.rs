@@ -3,6 +3,7 @@
 //! Must not know: the frame format, what a call means.
 
 use super::auth;
+use super::backup;
 use super::convert;
 use super::health;
 use super::inspect;
@@ -83,6 +84,9 @@ pub async fn answer(
         Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
         Rpc::Versions => Box::pin(upgrade::versions(call, message)).await,
         Rpc::RaiseFeatureLevel => Box::pin(upgrade::raise_feature_level(call, message)).await,
+        Rpc::BackupStatus | Rpc::BackupWait | Rpc::BackupKeep => {
+            Box::pin(backup::answer(call, rpc, message)).await
+        }
         Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),

@@ -49,6 +49,9 @@ pub enum Rpc {
     Changes,
     Versions,
     RaiseFeatureLevel,
+    BackupStatus,
+    BackupWait,
+    BackupKeep,
     Inspect(InspectRpc),
     HealthCheck,
     HealthList,
@@ -193,6 +196,11 @@ const METHODS: &[Row] = rows! {
     "quorate.upgrade.v1.Upgrade" {
         Versions: Unary Versions "/upgrade/versions";
         RaiseFeatureLevel: Unary RaiseFeatureLevel "/upgrade/raise";
+    }
+    "quorate.backup.v1.Backup" {
+        Status: Unary BackupStatus "/backup/status";
+        Wait: Unary BackupWait "/backup/wait";
+        Keep: Unary BackupKeep "/backup/keep";
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";

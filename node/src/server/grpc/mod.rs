@@ -11,6 +11,7 @@
 
 pub mod admin;
 pub mod auth;
+mod backup;
 pub mod convert;
 pub mod dispatch;
 pub mod frame;

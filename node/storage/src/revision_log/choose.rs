@@ -25,7 +25,10 @@ pub(super) enum Choice {
 
 /// Chooses the oldest segments that are worth rewriting, with neighbours as far as they fit.
 pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Choice {
-    let sealed = manifest.sealed();
+    let mut sealed = manifest.sealed();
+    if let Some(hold) = shared.hold.get() {
+        sealed = &sealed[..hold.free_segments(shared, sealed)];
+    }
     let view = shared.view.read();
     let weighed: Vec<Weight> = sealed
         .iter()

@@ -271,8 +271,8 @@ impl Compactor {
                 .filter_map(|id| view.segments.get(id))
                 .for_each(|segment| segment.retire());
             if keep {
-                let segment = Arc::new(Segment::new(&shared.dir, id, nonce, len));
-                view.segments.insert(id, segment);
+                let segment = Segment::new(&shared.dir, id, nonce, len).ending_with(run.mark);
+                view.segments.insert(id, Arc::new(segment));
             }
             keep
         };

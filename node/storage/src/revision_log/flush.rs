@@ -155,6 +155,7 @@ impl Flush {
             }
             progress.synced = mark.said;
             progress.synced_compaction = mark.compacted;
+            progress.synced_revision = mark.revision;
         }
         let (nonce, end) = (self.nonce, mark.end);
         self.watermark.write(Durable { nonce, end })

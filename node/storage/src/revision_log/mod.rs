@@ -28,6 +28,7 @@
 //! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
 //! | `scrub` | Rereading sealed segments to detect damage |
 //! | `snapshot`, `receive` | Sending and receiving the log in chunks |
+//! | `feed`, `hold` | Reading records in order for a backup, and keeping them until it has them |
 //! | `peek` | Reading one row of a log that is not open |
 //!
 //! This module assumes that only one process uses the directory (the data directory is locked), and
@@ -39,8 +40,10 @@
 
 mod choose;
 mod compact;
+mod feed;
 mod flush;
 mod frame;
+mod hold;
 mod manifest;
 mod peek;
 mod read;
@@ -62,7 +65,9 @@ mod watermark;
 mod tests;
 
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
+pub use feed::{Fed, Packed, Place, unpack_records};
 pub use frame::META_BYTES_MAX;
+pub use hold::Hold;
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
 pub(crate) use receive::MANIFEST_BYTES_MAX;
@@ -139,7 +144,7 @@ pub struct Sizes {
     /// Without those of records reported dead.
     pub in_use: u64,
     /// Dead bytes that may be there however eagerly it is compacted: the segment that is written to
-    /// and the one that is being rewritten are never clean.
+    /// and the one that is being rewritten are never clean, nor is the one that a backup holds.
     pub dead_always: u64,
 }
 
@@ -165,6 +170,8 @@ pub struct RevisionLog {
     batch: Batch,
     mark: AppliedMark,
     compacted: u64,
+    /// The highest revision that a record names.
+    revision: u64,
     flusher: Option<Thread>,
 }
 
@@ -194,6 +201,7 @@ impl RevisionLog {
         let len = u32::try_from(self.frame.len()).expect("BODY_BYTES_MAX bounds a frame");
         let location = Location::new(self.active.id, self.end, len);
         self.push();
+        self.revision = self.revision.max(record.revision());
         match *record {
             Record::Meta { kind, key, bytes } => {
                 let mut rows = self.shared.rows.lock();
@@ -241,12 +249,13 @@ impl RevisionLog {
         self.push();
         self.mark = mark;
         let (segment, end, compacted) = (self.active.id, self.end, self.compacted);
-        let next = (end >= self.shared.options.segment_bytes).then(|| self.roll());
+        let next = (end >= self.shared.options.segment_bytes).then(|| self.roll(mark));
         self.announce(MarkPoint {
             segment,
             end,
             said: mark,
             compacted,
+            revision: self.revision,
             next,
         });
     }
@@ -264,6 +273,11 @@ impl RevisionLog {
     /// Rewrites segments; one per log, driven by a background thread.
     pub fn compactor(&self) -> Compactor {
         Compactor::new(Arc::clone(&self.shared))
+    }
+
+    /// Keeps the compactor from rewriting the records that a backup still needs.
+    pub fn hold(&self, hold: &Arc<Hold>) {
+        self.shared.hold.get_or_init(|| Arc::clone(hold));
     }
 
     /// Reads sealed segments again, in search of damage; driven by a background thread.
@@ -343,7 +357,8 @@ impl RevisionLog {
     }
 
     /// Goes on in a new segment, in memory; the flusher follows. Answers its number.
-    fn roll(&mut self) -> u32 {
+    fn roll(&mut self, last_mark: AppliedMark) -> u32 {
+        self.active.last_mark.get_or_init(|| last_mark);
         let shared = &self.shared;
         let id = shared.allocate_segment();
         let nonce = segment::nonce(shared.options.identity, id);

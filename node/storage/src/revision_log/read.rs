@@ -26,7 +26,7 @@ const OPEN_FILES_MAX: usize = 128;
 /// Reads records from any thread. Cheap to clone.
 #[derive(Clone)]
 pub struct LogReader {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl LogReader {

@@ -186,6 +186,19 @@ pub enum Record<'a> {
     },
 }
 
+impl Record<'_> {
+    /// Returns the revision that the store has at least after this record, or 0 for a row.
+    pub const fn revision(&self) -> u64 {
+        match *self {
+            Self::Put { mod_rev, .. }
+            | Self::Delete { mod_rev, .. }
+            | Self::DeleteRange { mod_rev, .. } => mod_rev.main,
+            Self::Compaction { revision, .. } => revision,
+            Self::Meta { .. } => 0,
+        }
+    }
+}
+
 /// One record that `open` found, in the order of history and without its value.
 ///
 /// All that is on disk is reported: also versions that a later [`Recovered::Compaction`] makes

@@ -43,6 +43,7 @@ struct Gathered {
     /// Records of rows that have newer ones.
     dead: Vec<Location>,
     compacted: u64,
+    revision: u64,
     mark: Option<AppliedMark>,
     segments: BTreeMap<u32, Arc<Segment>>,
 }
@@ -55,14 +56,17 @@ impl Gathered {
                     .extend(note_row(&mut self.rows, kind, key, at, bytes.is_empty()));
             }
             Recovered::Compaction { revision, .. } => self.compacted = self.compacted.max(revision),
-            Recovered::Put { .. } | Recovered::Delete { .. } | Recovered::DeleteRange { .. } => {}
+            Recovered::Put { mod_rev, .. }
+            | Recovered::Delete { mod_rev, .. }
+            | Recovered::DeleteRange { mod_rev, .. } => {
+                self.revision = self.revision.max(mod_rev.main);
+            }
         }
         visit(found);
     }
 
-    fn add(&mut self, dir: &str, id: u32, nonce: u64, len: u64) {
-        self.segments
-            .insert(id, Arc::new(Segment::new(dir, id, nonce, len)));
+    fn add(&mut self, segment: Segment) {
+        self.segments.insert(segment.id, Arc::new(segment));
     }
 }
 
@@ -102,7 +106,7 @@ pub(super) fn open(
     manifest::remove_orphans(disk.as_ref(), dir, &manifest.segments)?;
     snapshot::remove_left_overs(disk.as_ref(), dir, mark)?;
     let Listed { id, nonce, .. } = active;
-    gathered.add(dir, id, nonce, end);
+    gathered.add(Segment::new(dir, id, nonce, end));
     let opened = super::Opened {
         mark,
         installed: manifest.installed.clone(),
@@ -133,6 +137,7 @@ fn assemble(
         rows,
         dead,
         compacted,
+        revision,
         segments,
         ..
     } = gathered;
@@ -142,6 +147,7 @@ fn assemble(
         allowed: mark.applied.index,
         synced: mark,
         synced_compaction: compacted,
+        synced_revision: revision.max(compacted),
         appended_compaction: compacted,
         ..Progress::default()
     };
@@ -174,6 +180,7 @@ fn assemble(
         damage: OnceLock::new(),
         suspicion: AtomicBool::new(false),
         rows: Mutex::new(rows),
+        hold: OnceLock::new(),
     });
     RevisionLog::assemble(shared, active, end, mark, compacted)
 }
@@ -266,7 +273,7 @@ fn visit_sealed(
         gathered.visit(found, at, visit)
     })?;
     gathered.mark = trailer.last_mark.or(gathered.mark);
-    gathered.add(dir, listed.id, listed.nonce, len);
+    gathered.add(Segment::new(dir, listed.id, listed.nonce, len).ending_with(gathered.mark));
     Ok(())
 }
 
@@ -443,6 +450,7 @@ impl RevisionLog {
                 .expect("a process that cannot start its flusher cannot run")
         });
         let (frame, batch) = (Vec::new(), Batch::default());
+        let revision = shared.progress.lock().synced_revision;
         Self {
             shared,
             active,
@@ -451,6 +459,7 @@ impl RevisionLog {
             batch,
             mark,
             compacted,
+            revision,
             flusher,
         }
     }

@@ -33,7 +33,7 @@ pub(super) struct Run {
     kept: Vec<Kept>,
     /// How many records of which rows were left out.
     dropped: BTreeMap<RowName, u32>,
-    mark: Option<AppliedMark>,
+    pub mark: Option<AppliedMark>,
 }
 
 #[derive(Clone, Copy)]

@@ -14,6 +14,7 @@ use super::scan::Opened;
 use crate::error::Error;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, File, read_full};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 pub(super) const HEADER_BYTES: u64 = 64;
@@ -36,6 +37,8 @@ pub(super) struct Segment {
     pub dead: AtomicU64,
     /// Bytes of tombstones that are kept only for what they hide in earlier segments.
     pub hiding: AtomicU64,
+    /// Set once it receives no more records.
+    pub last_mark: OnceLock<AppliedMark>,
     /// It left the log; only pinned readers still use it.
     retired: AtomicBool,
 }
@@ -53,7 +56,15 @@ impl Segment {
             synced,
             dead,
             hiding,
+            last_mark: OnceLock::new(),
             retired,
+        }
+    }
+
+    pub fn ending_with(self, last_mark: Option<AppliedMark>) -> Self {
+        Self {
+            last_mark: last_mark.map_or_else(OnceLock::new, OnceLock::from),
+            ..self
         }
     }
 

@@ -11,6 +11,7 @@
 //! two.
 
 use super::flush::Flush;
+use super::hold::Hold;
 use super::manifest::Manifest;
 use super::read::Handles;
 use super::recent::Recent;
@@ -46,6 +47,8 @@ pub(super) struct Shared {
     /// A read has failed, though nothing was found damaged: the scrub is to look.
     pub suspicion: AtomicBool,
     pub rows: Mutex<Rows>,
+    /// Set if the member backs up continuously.
+    pub hold: OnceLock<Arc<Hold>>,
 }
 
 pub(super) struct View {
@@ -65,6 +68,7 @@ pub(super) struct MarkPoint {
     pub end: u64,
     pub said: AppliedMark,
     pub compacted: u64,
+    pub revision: u64,
     /// The segment ends here: seal it, and go on in this one.
     pub next: Option<u32>,
 }
@@ -77,6 +81,7 @@ pub(super) struct Progress {
     pub allowed: LogIndex,
     pub synced: AppliedMark,
     pub synced_compaction: u64,
+    pub synced_revision: u64,
     /// The newest compacted revision that was appended, durable or not.
     pub appended_compaction: u64,
     /// The flusher waits for something to write, rather than for more of it.
@@ -193,6 +198,11 @@ impl Shared {
             .load(Ordering::Acquire)
     }
 
+    /// Returns the last mark of a segment that receives no more records.
+    pub fn last_mark(&self, id: u32) -> Option<AppliedMark> {
+        self.view.read().segments.get(&id)?.last_mark.get().copied()
+    }
+
     pub fn note_dead(&self, location: Location) {
         let view = self.view.read();
         if let Some(segment) = view.segments.get(&location.segment()) {
@@ -207,7 +217,7 @@ impl Shared {
         let mut sizes = Sizes {
             total: view.tail.bytes(),
             in_use: view.tail.bytes(),
-            dead_always: 2 * self.options.segment_bytes,
+            dead_always: (2 + u64::from(self.hold.get().is_some())) * self.options.segment_bytes,
         };
         for segment in view.segments.values().filter(|s| !s.is_retired()) {
             let len = segment.len.load(Ordering::Relaxed);

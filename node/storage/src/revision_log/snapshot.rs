@@ -249,6 +249,7 @@ impl Snapshotter {
         Ok(Snapshot {
             inner: Arc::new(Inner {
                 id,
+                revision: linked.revision,
                 dir,
                 contents,
                 manifest,
@@ -259,6 +260,7 @@ impl Snapshotter {
 
 struct Linked {
     mark: AppliedMark,
+    revision: u64,
     sealed: Vec<Listed>,
     tail: Option<UnsealedTail>,
 }
@@ -299,8 +301,13 @@ fn link(shared: &Shared, dir: &Directory) -> Result<Linked, Error> {
     } else {
         None
     };
-    let mark = shared.progress.lock().synced;
-    Ok(Linked { mark, sealed, tail })
+    let progress = shared.progress.lock();
+    Ok(Linked {
+        mark: progress.synced,
+        revision: progress.synced_revision,
+        sealed,
+        tail,
+    })
 }
 
 /// Names the chunks of a sealed segment: most from its table, the last ones by reading them.
@@ -382,6 +389,7 @@ pub struct Snapshot {
 
 struct Inner {
     id: SnapshotId,
+    revision: u64,
     dir: Directory,
     contents: Contents,
     manifest: Bytes,
@@ -396,6 +404,11 @@ impl Snapshot {
     /// Where it stands: everything up to here is contained, nothing beyond.
     pub fn mark(&self) -> AppliedMark {
         self.inner.contents.mark
+    }
+
+    /// Returns the highest revision in the snapshot, or 0 if no key was ever written.
+    pub fn revision(&self) -> u64 {
+        self.inner.revision
     }
 
     /// Returns the encoded manifest, which a receiver needs before it can accept any chunk.

@@ -381,6 +381,17 @@ impl Admin for Node {
         })
     }
 
+    async fn restore(&self, _: Request<pb::RestoreRequest>) -> Answer<pb::RestoreResponse> {
+        Err(Status::unimplemented("the operator does not restore"))
+    }
+
+    async fn bootstrap_restored(
+        &self,
+        _: Request<pb::BootstrapRestoredRequest>,
+    ) -> Answer<pb::BootstrapResponse> {
+        Err(Status::unimplemented("the operator does not restore"))
+    }
+
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinResponse> {
         self.faulty(|| {
             let request = request.into_inner();

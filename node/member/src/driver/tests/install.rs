@@ -218,6 +218,7 @@ pub fn running<T>(
         reader: ArcSwapOption::empty(),
         boot_nonce: 1,
         applied: Notify::new(),
+        backup_hold: None,
         is_watched: false.into(),
         feature_level: 1.into(),
         next_request: AtomicU64::new(1),

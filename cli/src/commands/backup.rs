@@ -1,0 +1,227 @@
+//! `quorate backup`: inspects and checks an archive, and asks a cluster about its backup.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate_api::backup::v1::{Health, KeepRequest, State, StatusRequest, WaitRequest};
+use quorate_api::client as api;
+use quorate_api::moment::shown;
+use serde_json::json;
+use tonic::{Code, Status};
+
+use super::backup_archive::{self as archive, ListArgs, PruneArgs, VerifyArgs};
+use crate::client::{Client, needing_root};
+use crate::failure::Failure;
+use crate::login::Channel;
+use crate::options::{Common, Format};
+use crate::output::{Printer, size};
+use crate::progress;
+
+/// The default timeout of `wait`, which may have to wait for the first base.
+const WAIT_DEFAULT: Duration = Duration::from_mins(10);
+const POLL: Duration = Duration::from_millis(100);
+/// How often `status` asks again while the member is still reading the archive.
+const STATUS_POLLS_MAX: usize = 30;
+
+/// Options of `backup`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate backup status                   show how far the cluster is archived
+  quorate backup keep before-upgrade      upload a snapshot that never expires
+  quorate backup list /mnt/backups/demo   show what can be restored
+  quorate backup verify s3://backups/demo --backup-credentials s3.env
+
+Members write the archive when they run with --backup-url. To restore it, use `quorate snapshot \
+restore`, `quorate revert --archive` or `quorate export --archive`.")]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Show the health of a cluster's backup, and exit with 1 if it is not OK.
+    Status,
+    /// Wait until every acknowledged write is archived.
+    #[command(after_help = "The default --timeout is 10 minutes.")]
+    Wait,
+    /// Upload a snapshot that retention never deletes.
+    Keep {
+        /// The name of the snapshot. It is restored from the URL ARCHIVE/kept/NAME.
+        name: String,
+    },
+    /// Show the timelines and kept snapshots of an archive.
+    List(ListArgs),
+    /// Check an archive by restoring it in $TMPDIR.
+    Verify(VerifyArgs),
+    /// Delete a timeline or a kept snapshot from an archive.
+    Prune(PruneArgs),
+}
+
+pub async fn run(args: BackupArgs, common: &Common) -> Result<(), Failure> {
+    let printer = Printer::new(common, Format::Table);
+    match args.command {
+        BackupCommand::List(args) => archive::list(&args, &printer).await,
+        BackupCommand::Verify(args) => archive::verify(args, &printer).await,
+        BackupCommand::Prune(args) => archive::prune(args).await,
+        BackupCommand::Status => status(common, &printer).await.map_err(needing_root),
+        BackupCommand::Wait => wait(common, &printer).await.map_err(needing_root),
+        BackupCommand::Keep { name } => keep(common, name, &printer).await.map_err(needing_root),
+    }
+}
+
+fn explain(status: Status) -> Status {
+    match status.code() {
+        Code::Unimplemented => Status::failed_precondition(
+            "this server has no continuous backup. Upgrade it, or use `quorate snapshot save`",
+        ),
+        _ => status,
+    }
+}
+
+async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
+    let client = Client::new(common)?;
+    let call = async |channel: Channel| {
+        let response = api::backup(channel).status(StatusRequest {}).await;
+        response.map_err(explain)
+    };
+    let mut state = State::default();
+    for _ in 0..STATUS_POLLS_MAX {
+        state = client
+            .again()
+            .read("reading the backup status", call)
+            .await?;
+        // Only the leader knows the lag and the result of the last upload.
+        for endpoint in client.endpoints().as_slice() {
+            if !state.uploads {
+                let other = client.again().ask(endpoint, call).await;
+                state = other.ok().filter(|it| it.uploads).unwrap_or(state);
+            }
+        }
+        if state.url.is_empty() || state.health() != Health::Unspecified {
+            break;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    if state.url.is_empty() {
+        return Err(Failure::refused(
+            "continuous backup is off. Set --backup-url, or spec.backup in the KvCluster.",
+        ));
+    }
+    print(printer, &state)?;
+    if !state.uploads {
+        eprintln!("This is a follower's view. Add the leader to --endpoints to see the lag.");
+    }
+    match state.health() {
+        Health::Ok => Ok(()),
+        Health::Unspecified => Err(Failure::refused(
+            "the member has not read the archive yet. Try again.",
+        )),
+        _ => Err(Failure::refused(format!("{}.", state.problem))),
+    }
+}
+
+async fn wait(common: &Common, printer: &Printer) -> Result<(), Failure> {
+    const WHAT: &str = "waiting for the backup";
+    let (client, limit) = (Client::new(common)?, common.timeout.unwrap_or(WAIT_DEFAULT));
+    let spinner = progress::spinner("Waiting for the upload");
+    let channel = client.connect(WHAT).await?;
+    let response = tokio::time::timeout(limit, api::backup(channel).wait(WaitRequest {})).await;
+    spinner.finish_and_clear();
+    let response = response.map_err(|_| {
+        Failure::refused(format!(
+            "the writes were not archived within {limit:?}. See `quorate backup status`."
+        ))
+    })?;
+    let state = response.map_err(|it| client.refusal(WHAT, &explain(it)))?;
+    print(printer, state.get_ref())
+}
+
+async fn keep(common: &Common, name: String, printer: &Printer) -> Result<(), Failure> {
+    const WHAT: &str = "keeping a snapshot";
+    quorate_backup::check_kept_name(&name).map_err(|why| Failure::usage(format!("{why}.")))?;
+    let client = Client::new(common)?;
+    // The upload runs on one member, so every poll uses the same connection.
+    let mut member = api::backup(client.connect(WHAT).await?);
+    let token = RandomState::new().hash_one(&name);
+    let (request, mut bar) = (KeepRequest { name, token }, None);
+    let kept = loop {
+        let polled = tokio::time::timeout(common.client_timeout(), member.keep(request.clone()));
+        let polled = polled.await.unwrap_or_else(|_| {
+            let why = "the member did not respond. See `quorate backup list` for the result";
+            Err(Status::unavailable(why))
+        });
+        let kept = polled
+            .map_err(|it| client.refusal(WHAT, &explain(it)))?
+            .into_inner();
+        if kept.done {
+            break kept;
+        } else if kept.total_bytes > 0 {
+            bar.get_or_insert_with(|| progress::bytes("Uploading", kept.total_bytes))
+                .set_position(kept.uploaded_bytes);
+        }
+        tokio::time::sleep(POLL).await;
+    };
+    drop(bar);
+    let json = json!({"url": kept.url, "revision": kept.revision, "bytes": kept.total_bytes});
+    let bytes = size(kept.total_bytes.cast_signed());
+    let row = vec![kept.url, kept.revision.to_string(), bytes];
+    printer.records(&["KEPT", "REVISION", "SIZE"], vec![row], &json)
+}
+
+fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
+    let health = match state.health() {
+        Health::Unspecified => "Unknown",
+        Health::Ok => "OK",
+        Health::NoBase => "NoBase",
+        Health::Lagging => "Lagging",
+        Health::Denied => "Denied",
+        Health::Unreachable => "Unreachable",
+        Health::Misconfigured => "Misconfigured",
+    };
+    let text = |it: &str| Some(it.to_owned()).filter(|it| !it.is_empty());
+    let time = |unix_ms: u64| (unix_ms > 0 && state.base_unix_ms > 0).then(|| shown(unix_ms));
+    let (from, to) = (time(state.first_unix_ms), time(state.last_unix_ms));
+    let lag_seconds = state
+        .uploads
+        .then(|| Duration::from_millis(state.lag_ms).as_secs_f64());
+    let json = json!({
+        "url": state.url,
+        "health": health,
+        "problem": text(&state.problem),
+        "timeline": text(&state.timeline),
+        "encrypted": state.encrypted,
+        "from": from.as_ref().map(|it| json!({"time": it, "revision": state.first_revision})),
+        "to": to.as_ref().map(|it| json!({"time": it, "revision": state.last_revision})),
+        "newest_base": time(state.base_unix_ms),
+        "lag_seconds": lag_seconds,
+        "gap": text(&state.gap),
+        "prune_problem": text(&state.prune_problem),
+    });
+    let fields = [
+        ("Archive", text(&state.url)),
+        ("Health", text(health)),
+        ("Timeline", text(&state.timeline)),
+        (
+            "Restorable from",
+            from.map(|it| format!("{it} (revision {})", state.first_revision)),
+        ),
+        (
+            "Restorable to",
+            to.map(|it| format!("{it} (revision {})", state.last_revision)),
+        ),
+        ("Newest base", time(state.base_unix_ms)),
+        ("Lag", lag_seconds.map(|it| format!("{it:.1}s"))),
+        ("Gap", text(&state.gap)),
+        ("Retention", text(&state.prune_problem)),
+    ];
+    if printer.format() == Format::Json {
+        return printer.json(&json);
+    }
+    let mut fields = fields
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)));
+    fields.try_for_each(|(name, value)| printer.line(format!("{:<17}{value}", format!("{name}:"))))
+}

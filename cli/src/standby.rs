@@ -1,0 +1,121 @@
+//! Follows an archive in the foreground until the user promotes the standby.
+
+use std::io::IsTerminal as _;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use quorate_backup::restore::{Destination, Observer, Restored, Standby};
+use quorate_backup::{Error, Opener};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::archive::{self, check_interrupt};
+use crate::failure::Failure;
+
+/// How often an interrupt is checked for.
+const TICK: Duration = Duration::from_millis(100);
+const TICKS_PER_POLL: u32 = 50;
+/// Looking for a new base or timeline takes two more requests, so it is done less often.
+const POLLS_PER_BASE_CHECK: u32 = 12;
+
+/// Returns when the standby has been promoted. Its data is then in `to`.
+pub async fn follow(
+    opener: Opener,
+    timeline: Option<String>,
+    to: Destination,
+) -> Result<Restored, Failure> {
+    let (requests, how) = promotion_requests()?;
+    let first = Opener::clone(&opener);
+    let mut standby = archive::work("Restoring", {
+        let to = to.clone();
+        move |observer| {
+            let archive = first()?;
+            let mut standby = Standby::new(to, archive.url.clone(), timeline);
+            standby.poll(&archive, false, observer).map(|()| standby)
+        }
+    })
+    .await?;
+    standby
+        .restored()
+        .iter()
+        .for_each(|it| archive::describe("Restored", it));
+    eprintln!("Following the archive. To promote this standby, {how}.");
+    archive::blocking(move || {
+        until_promoted(&mut standby, &opener, &requests, &how)?;
+        let restored = standby.finish()?;
+        Standby::tidy(&to).map(|()| restored)
+    })
+    .await
+}
+
+fn until_promoted(
+    standby: &mut Standby,
+    opener: &Opener,
+    requests: &Receiver<()>,
+    how: &str,
+) -> Result<(), Error> {
+    let observer: Observer<'_> = &mut |_, _| check_interrupt();
+    let revision = |standby: &Standby| standby.restored().map(|it| it.point.revision);
+    let (mut problem, mut was_warned, mut polls) = (None, false, 0_u32);
+    loop {
+        let (is_requested, before) = (wait(requests)?, revision(standby));
+        polls = polls.wrapping_add(1);
+        let result = opener().and_then(|archive| match is_requested {
+            true => standby.catch_up(&archive, observer),
+            false => standby.poll(
+                &archive,
+                polls.is_multiple_of(POLLS_PER_BASE_CHECK),
+                observer,
+            ),
+        });
+        check_interrupt()?;
+        let why = result.err().map(|error| error.to_string());
+        match (&why, standby.restored().map(|it| it.point)) {
+            (None, _) if is_requested => return Ok(()),
+            (Some(_), Some(_)) if is_requested && was_warned => return Ok(()),
+            (Some(why), Some(at)) if is_requested => {
+                eprintln!("Cannot catch up: {why}.\nTo promote the data as of {at}, {how} again.");
+                was_warned = true;
+            }
+            (Some(text), _) if why != problem => eprintln!("Warning: {text}. Retrying."),
+            (None, Some(at)) if revision(standby) != before || problem.is_some() => {
+                eprintln!("Reached {at}.");
+            }
+            _ => {}
+        }
+        was_warned &= why.is_some();
+        problem = why;
+    }
+}
+
+/// Waits for the next poll, and returns whether a promotion was requested.
+fn wait(requests: &Receiver<()>) -> Result<bool, Error> {
+    for _ in 0..TICKS_PER_POLL {
+        check_interrupt()?;
+        match requests.recv_timeout(TICK) {
+            Ok(()) => return Ok(true),
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return Err(Error::Interrupted),
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the user's requests to promote, and the words that say how to make one.
+fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
+    let (sender, requests) = mpsc::channel();
+    let mut how = format!("run `kill -USR1 {}`", std::process::id());
+    let mut signals = signal(SignalKind::user_defined1())
+        .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
+    // A script's input is not a request, and a background job that reads the terminal is stopped.
+    let foreground = rustix::termios::tcgetpgrp(std::io::stdin());
+    if std::io::stdin().is_terminal() && foreground == Ok(rustix::process::getpgrp()) {
+        how = format!("press Enter or {how}");
+        let sender = sender.clone();
+        std::thread::spawn(move || {
+            let mut lines = std::io::stdin().lines().map_while(Result::ok);
+            lines.try_for_each(|_| sender.send(()))
+        });
+    }
+    tokio::spawn(async move { while signals.recv().await.is_some() && sender.send(()).is_ok() {} });
+    Ok((requests, how))
+}

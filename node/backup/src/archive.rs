@@ -1,0 +1,162 @@
+//! Reads and writes the objects of one archive, and turns failures into errors that name them.
+
+use crate::envelope::{self, Rejected};
+use crate::error::Error;
+use crate::keys::Keys;
+use bytes::Bytes;
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::{Bucket, BucketError, Object, Rng};
+use quorate_member::metrics::Metrics;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Objects that are deleted within one deadline.
+const DELETE_BATCH: usize = 100;
+
+/// Returns the archive with the current credentials and keys.
+pub type Opener = Arc<dyn Fn() -> Result<Archive, Error> + Send + Sync>;
+
+/// A bucket with its keys. Cloning is cheap.
+#[derive(Clone)]
+pub struct Archive {
+    /// The URL, for messages.
+    pub url: String,
+    /// Set if the user's URL names a kept snapshot of this archive.
+    pub kept: Option<String>,
+    pub(crate) keys: Keys,
+    bucket: Arc<dyn Bucket>,
+    metrics: Option<Arc<Metrics>>,
+}
+
+impl Archive {
+    /// Creates the archive that `bucket` holds.
+    pub fn new(url: String, bucket: Arc<dyn Bucket>, keys: Keys) -> Self {
+        Self {
+            url,
+            kept: None,
+            keys,
+            bucket,
+            metrics: None,
+        }
+    }
+
+    /// Counts the requests in `metrics`.
+    pub(crate) fn counted(self, metrics: &Arc<Metrics>) -> Self {
+        Self {
+            metrics: Some(Arc::clone(metrics)),
+            ..self
+        }
+    }
+
+    pub(crate) fn url_of(&self, name: &str) -> String {
+        format!("{}/{name}", self.url)
+            .trim_end_matches('/')
+            .to_owned()
+    }
+
+    pub(crate) fn damaged(&self, name: &str, why: &'static str) -> Error {
+        let object = self.url_of(name);
+        Error::Damaged { object, why }
+    }
+
+    pub(crate) fn seal(&self, name: &str, plain: &[u8], rng: &Mutex<Box<dyn Rng>>) -> Bytes {
+        let mut salt = [0; 32];
+        for word in salt.chunks_exact_mut(8) {
+            word.copy_from_slice(&rng.lock().next_u64().to_le_bytes());
+        }
+        envelope::seal(name, plain, &self.keys, salt).into()
+    }
+
+    pub(crate) fn put(&self, name: &str, sealed: Bytes) -> Result<(), Error> {
+        self.called("put", "write", name, self.bucket.put(name, sealed))
+    }
+
+    /// Reads an object and checks it.
+    pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>, Error> {
+        let object = self.get_raw(name, None)?;
+        envelope::open(name, object.into(), &self.keys).map_err(|rejected| match rejected {
+            Rejected::Damaged(why) => self.damaged(name, why),
+            Rejected::Unreadable(why) => {
+                let object = self.url_of(name);
+                Error::Unreadable { object, why }
+            }
+        })
+    }
+
+    pub(crate) fn get_raw(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        match self.called("get", "read", name, self.bucket.get(name, range)) {
+            Err(Error::Bucket {
+                object,
+                source: BucketError::NotFound(_),
+                ..
+            }) => Err(Error::Missing(format!("{object} is missing"))),
+            read => read,
+        }
+    }
+
+    /// Returns the size of the file at the URL itself, if there is one.
+    pub fn file_bytes(&self) -> Result<Option<u64>, Error> {
+        match self.bucket.size("") {
+            Err(BucketError::NotFound(_)) => Ok(None),
+            size => self.called("get", "read", "", size).map(Some),
+        }
+    }
+
+    pub(crate) fn list(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        before: Option<&str>,
+    ) -> Result<Vec<Object>, Error> {
+        let listed = self.bucket.list(folder, after, before);
+        let mut objects = self.called("list", "list", folder, listed)?;
+        objects.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(objects)
+    }
+
+    pub(crate) fn children(&self) -> Result<Vec<String>, Error> {
+        let mut names = self.called("list", "list", "", self.bucket.children())?;
+        names.sort();
+        Ok(names)
+    }
+
+    /// Deletes objects in batches, and calls `deleted` with the size of each batch.
+    pub(crate) fn delete(
+        &self,
+        names: &[String],
+        deleted: &mut dyn FnMut(usize) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        for batch in names.chunks(DELETE_BATCH) {
+            self.called("delete", "delete", &batch[0], self.bucket.delete(batch))?;
+            deleted(batch.len())?;
+        }
+        Ok(())
+    }
+
+    fn called<T>(
+        &self,
+        call: &str,
+        action: &'static str,
+        name: &str,
+        result: Result<T, BucketError>,
+    ) -> Result<T, Error> {
+        if let Some(metrics) = &self.metrics {
+            let outcome = match &result {
+                Ok(_) => "ok",
+                Err(BucketError::NotFound(_)) => "not_found",
+                Err(BucketError::Denied(_)) => "denied",
+                Err(BucketError::Failed(_)) => "failed",
+            };
+            metrics
+                .backup
+                .requests
+                .with_label_values(&[call, outcome])
+                .inc();
+        }
+        result.map_err(|source| Error::Bucket {
+            action,
+            object: self.url_of(name),
+            source,
+        })
+    }
+}

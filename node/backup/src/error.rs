@@ -1,0 +1,75 @@
+//! Why a backup or a restore failed. Each error names the object or setting, and the remedy.
+
+use quorate_base::env::BucketError;
+use std::io;
+
+/// Why a backup or a restore failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A setting, or a file that one names, is missing or invalid.
+    #[error("{0}")]
+    Setting(String),
+    /// A call to the bucket failed.
+    #[error("cannot {action} {object}: {source}{}", remedy(.source))]
+    Bucket {
+        /// What was tried, as a verb.
+        action: &'static str,
+        /// The URL of the object or folder.
+        object: String,
+        /// The bucket's response.
+        source: BucketError,
+    },
+    /// An object is not what its name says.
+    #[error(
+        "{object} is damaged or was renamed: {why}. Copy the original back, or restore an earlier \
+         point that `quorate backup list` shows"
+    )]
+    Damaged {
+        /// The URL of the object.
+        object: String,
+        /// The check that failed.
+        why: &'static str,
+    },
+    /// An object that a restore needs does not exist. The text names it or its neighbors.
+    #[error("{0}. Copy it back, or restore another point that `quorate backup list` shows")]
+    Missing(String),
+    /// An object cannot be read with these keys or with this version.
+    #[error("{object} {why}")]
+    Unreadable {
+        /// The URL of the object.
+        object: String,
+        /// The rest of the sentence, with the remedy.
+        why: String,
+    },
+    /// The archive does not have exactly one state for the requested point.
+    #[error("{0}")]
+    Target(String),
+    /// The URL could be listed, and nothing is there.
+    #[error("{0} is empty. Check the URL")]
+    Empty(String),
+    /// The member cannot do this now.
+    #[error("{0}")]
+    Member(String),
+    /// The caller has stopped the work.
+    #[error("it was interrupted")]
+    Interrupted,
+    /// A revision log could not be read or written.
+    #[error(transparent)]
+    Storage(#[from] quorate_storage::Error),
+    /// The restored data could not be opened.
+    #[error(transparent)]
+    State(#[from] quorate_kv::Fatal),
+    /// A key-value store could not be read.
+    #[error(transparent)]
+    Read(#[from] quorate_kv::Error),
+    /// A local file or a thread could not be created or read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+fn remedy(error: &BucketError) -> &'static str {
+    match error {
+        BucketError::Denied(_) => ". Check the credentials and their permissions",
+        BucketError::NotFound(_) | BucketError::Failed(_) => "",
+    }
+}

@@ -1,0 +1,363 @@
+//! Restores a backup inside an unjoined node, on a request of the operator.
+//!
+//! One thread works on the latest request, and retries until it succeeds or is replaced. The result
+//! waits in the data directory until the node bootstraps its cluster. The request is kept only in
+//! memory, so the operator sends it again after a restart.
+
+use super::{BUMP_DEFAULT, Copy, Destination, Observer, Restored, Standby, download, restore};
+use crate::archive::{Archive, Opener};
+use crate::error::Error;
+use crate::plan::{Selector, Target};
+use quorate_base::env::Clock;
+use quorate_base::env::locks::{Condvar, Mutex};
+use quorate_base::env::threads::spawn;
+use quorate_member::metrics::Metrics;
+use quorate_member::remove_tree;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a standby lists the new logs, and after how many listings it looks for a new base.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
+const POLLS_PER_BASE_CHECK: u32 = 12;
+/// The pause after a failure doubles from one second up to this.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+const DOWNLOAD_FILE: &str = "restore.download";
+
+/// Converts the snapshot file at a path of the destination's disk into a revision log.
+pub type ImportFile = fn(&str, &Destination) -> Result<(), String>;
+
+/// What the operator wants restored.
+#[derive(Clone)]
+pub struct Request {
+    /// Identifies the content of the request.
+    pub token: String,
+    /// The URL.
+    pub url: String,
+    /// Opens the archive at that URL.
+    pub opener: Opener,
+    /// The point to restore.
+    pub wanted: Selector,
+    /// Whether a URL that holds nothing is acceptable.
+    pub allows_empty: bool,
+    /// Whether to keep following the archive.
+    pub follows: bool,
+    /// Whether to finish with the data of a standby, without contacting the bucket.
+    pub is_forced: bool,
+}
+
+/// How far a request has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The node lists or downloads the archive.
+    Running,
+    /// A standby has data.
+    Following,
+    /// The data is complete.
+    Ready,
+    /// The URL holds nothing, and the request allows that.
+    Empty,
+    /// The last attempt failed.
+    Failed,
+}
+
+/// The progress of the latest request.
+#[derive(Clone, Debug)]
+pub struct Progress {
+    /// The token of the request.
+    pub token: String,
+    /// How far it has come.
+    pub stage: Stage,
+    /// The last error, or a warning about the restored data.
+    pub message: Option<String>,
+    /// The bytes that are done, and their total.
+    pub bytes: (u64, u64),
+    /// The data in the directory.
+    pub restored: Option<Restored>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Counts the requests. The thread stops working on one when this changes.
+    generation: u64,
+    request: Option<Request>,
+    progress: Option<Progress>,
+    has_thread: bool,
+    /// The member is bootstrapping with the data, which must not be touched.
+    is_taken: bool,
+}
+
+/// The restore of one node.
+pub struct Restorer {
+    to: Destination,
+    import: ImportFile,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+impl std::fmt::Debug for Restorer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Restorer").field(&self.progress()).finish()
+    }
+}
+
+impl Restorer {
+    /// Creates a restorer, which does nothing until it gets a request.
+    pub fn new(
+        to: Destination,
+        import: ImportFile,
+        clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            to,
+            import,
+            clock,
+            metrics,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        })
+    }
+
+    /// Starts to work on a request, unless it has the token of the current one.
+    pub fn request(self: &Arc<Self>, request: Request) -> Result<(), Error> {
+        let mut state = self.state.lock();
+        if state
+            .progress
+            .as_ref()
+            .is_some_and(|it| it.token == request.token)
+        {
+            return Ok(());
+        }
+        if state.is_taken {
+            let why = "this node is already creating its cluster from the restored data";
+            return Err(Error::Member(why.to_owned()));
+        }
+        if !state.has_thread {
+            let restorer = Arc::clone(self);
+            spawn("restore", move || restorer.run())?;
+            state.has_thread = true;
+        }
+        state.generation += 1;
+        state.progress = Some(Progress {
+            token: request.token.clone(),
+            stage: Stage::Running,
+            message: None,
+            bytes: (0, 0),
+            restored: None,
+        });
+        state.request = Some(request);
+        self.changed.notify_all();
+        Ok(())
+    }
+
+    /// Returns the progress of the latest request.
+    pub fn progress(&self) -> Option<Progress> {
+        self.state.lock().progress.clone()
+    }
+
+    /// Hands over a finished restore at `position`, and returns the increase of its revision.
+    pub fn take(&self, position: &str) -> Result<u64, Error> {
+        let mut state = self.state.lock();
+        let ready = state.progress.clone().filter(|it| it.stage == Stage::Ready);
+        let taken = ready.and_then(|it| it.restored);
+        let taken = taken.filter(|it| it.point.position.to_string() == position);
+        let restored = taken.ok_or_else(|| {
+            Error::Member(format!(
+                "this node has no finished restore at position {position:?}. Send Restore, and \
+                 wait until Identity reports it as ready"
+            ))
+        })?;
+        if !state.is_taken {
+            Standby::tidy(&self.to)?;
+        }
+        state.is_taken = true;
+        Ok(restored.bump(BUMP_DEFAULT))
+    }
+
+    /// Forgets the request and stops the work soon. The data stays.
+    pub fn abort(&self) {
+        let mut state = self.state.lock();
+        state.generation += 1;
+        (state.request, state.progress, state.is_taken) = (None, None, false);
+        self.changed.notify_all();
+    }
+
+    /// Stops the work, waits for that, and deletes the restored data.
+    pub fn discard(&self) -> Result<(), Error> {
+        self.abort();
+        let mut state = self.state.lock();
+        while state.has_thread {
+            self.changed.wait(&mut state);
+        }
+        drop(state);
+        self.clear()
+    }
+
+    /// Sets the gauge, before the metrics are scraped.
+    pub fn update_metrics(&self) {
+        let following = self.progress().filter(|it| it.stage == Stage::Following);
+        let lag_ms = following.and_then(|it| it.restored).map_or(0, |restored| {
+            self.clock
+                .unix_ms()
+                .saturating_sub(restored.point.unix_ms)
+                .max(1)
+        });
+        self.metrics
+            .backup
+            .standby_lag
+            .set(lag_ms.div_ceil(1000).cast_signed());
+    }
+
+    fn clear(&self) -> Result<(), Error> {
+        Standby::tidy(&self.to)?;
+        remove_tree(&*self.to.disk, DOWNLOAD_FILE)?;
+        self.to.remove()
+    }
+
+    fn run(&self) {
+        loop {
+            let mut state = self.state.lock();
+            let Some(request) = state.request.take() else {
+                state.has_thread = false;
+                self.changed.notify_all();
+                return;
+            };
+            let generation = state.generation;
+            drop(state);
+            Job {
+                restorer: self,
+                generation,
+                request,
+                standby: None,
+            }
+            .run();
+        }
+    }
+}
+
+/// The work on one request.
+struct Job<'a> {
+    restorer: &'a Restorer,
+    generation: u64,
+    request: Request,
+    standby: Option<Standby>,
+}
+
+impl Job<'_> {
+    fn run(mut self) {
+        let (restorer, generation) = (self.restorer, self.generation);
+        let update = |change: &mut dyn FnMut(&mut Progress)| {
+            let mut state = restorer.state.lock();
+            let is_current = state.generation == generation;
+            let progress = state.progress.as_mut().filter(|_| is_current);
+            progress.map(change).ok_or(Error::Interrupted)
+        };
+        let mut retry = Duration::from_secs(1);
+        for polls in 0_u32.. {
+            let mut observer = |done, total| update(&mut |it| it.bytes = (done, total));
+            let result = self.attempt(polls.is_multiple_of(POLLS_PER_BASE_CHECK), &mut observer);
+            let (stage, restored, message) = self.outcome(result);
+            let updated = update(&mut |progress| {
+                if (progress.stage, &progress.message) != (stage, &message) {
+                    tracing::info!(?stage, detail = message, "the restore has a new state");
+                }
+                progress.stage = stage;
+                (progress.restored, progress.message) = (restored.clone(), message.clone());
+            });
+            let pause = match stage {
+                _ if updated.is_err() => return,
+                Stage::Ready | Stage::Empty => return,
+                Stage::Following => FOLLOW_INTERVAL,
+                Stage::Running | Stage::Failed => retry,
+            };
+            retry = (2 * retry).min(RETRY_MAX);
+            let mut state = restorer.state.lock();
+            if state.generation == generation {
+                restorer.changed.wait_for(&mut state, pause);
+            }
+            if state.generation != generation {
+                return;
+            }
+        }
+    }
+
+    fn outcome(
+        &self,
+        result: Result<Option<Restored>, Error>,
+    ) -> (Stage, Option<Restored>, Option<String>) {
+        let following = self.standby.as_ref().and_then(Standby::restored);
+        match (result, following.filter(|_| self.request.follows)) {
+            (Ok(Some(restored)), _) => {
+                let warning = restored.warning.clone();
+                (Stage::Ready, Some(restored), warning)
+            }
+            (result, Some(restored)) => {
+                let message = result.err().map(|error| error.to_string());
+                (Stage::Following, Some(restored.clone()), message)
+            }
+            (Err(Error::Empty(_)), None) if self.request.allows_empty && !self.request.follows => {
+                (Stage::Empty, None, None)
+            }
+            (result, None) => (Stage::Failed, None, result.err().map(|it| it.to_string())),
+        }
+    }
+
+    /// Returns the data once it is complete. A standby that goes on returns `None`.
+    fn attempt(
+        &mut self,
+        looks_for_bases: bool,
+        observer: Observer<'_>,
+    ) -> Result<Option<Restored>, Error> {
+        let (to, request) = (&self.restorer.to, &self.request);
+        if request.wanted.target != Target::End {
+            self.restorer.clear()?;
+            return restore(&self.open()?, &request.wanted, to, observer).map(Some);
+        }
+        let archive = (!request.is_forced).then(|| self.open()).transpose();
+        let standby = self.standby.get_or_insert_with(|| {
+            Standby::new(
+                to.clone(),
+                request.url.clone(),
+                request.wanted.timeline.clone(),
+            )
+        });
+        if let Some(archive) = archive? {
+            if request.follows {
+                return standby
+                    .poll(&archive, looks_for_bases, observer)
+                    .map(|()| None);
+            }
+            match standby.catch_up(&archive, observer) {
+                Err(Error::Empty(url)) => {
+                    let bytes = archive.file_bytes()?.ok_or(Error::Empty(url))?;
+                    return self.import(&archive, bytes, observer).map(Some);
+                }
+                caught_up => caught_up?,
+            }
+        }
+        self.standby.take().map(Standby::finish).transpose()
+    }
+
+    fn open(&self) -> Result<Archive, Error> {
+        Ok((self.request.opener)()?.counted(&self.restorer.metrics))
+    }
+
+    fn import(
+        &self,
+        file: &Archive,
+        bytes: u64,
+        observer: Observer<'_>,
+    ) -> Result<Restored, Error> {
+        let to = &self.restorer.to;
+        self.restorer.clear()?;
+        download(file, bytes, (&*to.disk, DOWNLOAD_FILE), observer)?;
+        let imported = (self.restorer.import)(DOWNLOAD_FILE, to);
+        to.disk.remove(DOWNLOAD_FILE)?;
+        imported.map_err(|why| Error::Target(format!("cannot restore {}: {why}", file.url)))?;
+        let mut restored = Copy::open(to, None, 0)?.restored;
+        restored.point.unix_ms = 0;
+        Ok(restored)
+    }
+}

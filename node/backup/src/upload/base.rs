@@ -1,0 +1,173 @@
+//! Uploads a snapshot, as the base of a timeline or to be kept.
+//!
+//! A snapshot keeps its segments on the member's disk. The upload therefore gives up when the
+//! bucket keeps failing or the disk gets full, and it rests while clients are writing.
+
+use super::Shared;
+use crate::archive::Archive;
+use crate::catalog::Timeline;
+use crate::error::Error;
+use crate::names::{Base, KEPT, Point, TimelineName};
+use crate::prune;
+use quorate_base::env::threads::sleep;
+use quorate_kv::Archive as SnapshotFile;
+use quorate_raft::mark;
+use std::time::Duration;
+
+const PUT_ATTEMPTS: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// While clients write, the pause after a part is this many times as long as building it took.
+const REST_FACTOR: u32 = 5;
+const REST_MAX: Duration = Duration::from_secs(1);
+/// The number of intervals that a base waits for the logs to reach it.
+const LOG_WAITS: u32 = 12;
+
+/// Called with the bytes uploaded so far, and their total.
+pub(super) type Progress<'a> = &'a dyn Fn(u64, u64);
+
+/// Uploads a base for `timeline`. It goes on if the member loses its leadership.
+pub(super) fn upload_base(
+    shared: &Shared,
+    archive: &Archive,
+    timeline: TimelineName,
+) -> Result<Base, Error> {
+    let folder = timeline.to_string();
+    let (base, parts) = upload_parts(shared, archive, &folder, &|_, _| {})?;
+    // A base that is ahead of the logs would look like the far side of a gap.
+    for _ in 0..LOG_WAITS {
+        shared.check_running()?;
+        if !Timeline::list_logs(archive, timeline, base.at.position)?.is_empty() {
+            put_marker(shared, archive, &folder, &base, parts)?;
+            return Ok(base);
+        }
+        mark!("backup: a base waits for the logs");
+        sleep(Duration::from_millis(shared.settings.interval_ms));
+    }
+    let why = "the timeline's logs did not reach the new base, so the base was discarded";
+    Err(Error::Member(why.to_owned()))
+}
+
+/// Uploads a snapshot that retention never deletes.
+pub(super) fn upload_kept(
+    shared: &Shared,
+    name: &str,
+    progress: Progress<'_>,
+) -> Result<Base, Error> {
+    let (archive, folder) = (shared.open()?, format!("{KEPT}/{name}"));
+    if !archive
+        .list(&format!("{folder}/base"), None, None)?
+        .is_empty()
+    {
+        return Err(Error::Target(format!(
+            "{} already exists. Choose another name, or delete it with `quorate backup prune`",
+            archive.url_of(&folder)
+        )));
+    }
+    let (base, parts) = upload_parts(shared, &archive, &folder, progress)?;
+    put_marker(shared, &archive, &folder, &base, parts)?;
+    Ok(base)
+}
+
+/// Applies the retention, if there is one.
+pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName) {
+    let Some(retention_ms) = shared.settings.retention_ms else {
+        return;
+    };
+    let result = prune::expire(archive, timeline, retention_ms, &mut |_, _| {
+        shared.check_running()
+    });
+    match &result {
+        Ok(0) | Err(Error::Interrupted) => {}
+        Ok(objects) => tracing::info!(objects, "deleted expired objects from the archive"),
+        Err(error) => {
+            shared.metrics.backup.prune_failures.inc();
+            tracing::warn!(%error, "failed to delete expired objects from the archive");
+        }
+    }
+    shared.state.lock().prune_problem = result.err().map(|error| error.to_string());
+}
+
+fn upload_parts(
+    shared: &Shared,
+    archive: &Archive,
+    folder: &str,
+    progress: Progress<'_>,
+) -> Result<(Base, u32), Error> {
+    let (mut file, base) = take(shared, archive)?;
+    let (mut parts, mut part) = (0, Vec::new());
+    loop {
+        let (began_ns, commit) = (shared.clock.monotonic_ns(), shared.handle.status().commit);
+        part.clear();
+        while part.len() < shared.tuning.part_bytes
+            && let Some(piece) = file.next_piece()?
+        {
+            part.extend_from_slice(&piece);
+        }
+        if part.is_empty() {
+            return Ok((base, parts));
+        }
+        let name = base.part(folder, parts);
+        let sealed = archive.seal(&name, &part, &shared.rng);
+        let took = Duration::from_nanos(shared.clock.monotonic_ns() - began_ns);
+        put(shared, archive, &name, &sealed)?;
+        parts += 1;
+        progress(base.bytes - file.remaining_bytes(), base.bytes);
+        let volume = shared.handle.volume();
+        if file.remaining_bytes() > 0 && volume.space().free_bytes < 2 * volume.reserve_bytes() {
+            let why = "the member's disk is nearly full, so the snapshot was discarded. Enlarge it";
+            return Err(Error::Member(why.to_owned()));
+        }
+        if shared.handle.status().commit > commit {
+            sleep((took * REST_FACTOR).min(REST_MAX));
+        }
+    }
+}
+
+/// Takes a snapshot of everything that the member has applied, and names it by the mark inside it.
+fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Error> {
+    let reader = shared.trusted_reader()?;
+    let backup = reader.backup();
+    shared.await_durable(&reader.log())?;
+    let file = backup.take()?;
+    let base = Base {
+        at: Point {
+            position: file.snapshot().mark().into(),
+            revision: file.snapshot().revision().max(1),
+            unix_ms: shared.clock.unix_ms().max(reader.last_change_ms()),
+        },
+        bytes: file.remaining_bytes(),
+        key: archive.keys.writing_id(),
+        id: shared.rng.lock().next_u64(),
+    };
+    Ok((file, base))
+}
+
+/// The marker has the number of parts, and the version that wrote it for people who inspect it.
+fn put_marker(
+    shared: &Shared,
+    archive: &Archive,
+    folder: &str,
+    base: &Base,
+    parts: u32,
+) -> Result<(), Error> {
+    let name = base.name(folder);
+    let content = [&parts.to_le_bytes(), env!("CARGO_PKG_VERSION").as_bytes()].concat();
+    put(
+        shared,
+        archive,
+        &name,
+        &archive.seal(&name, &content, &shared.rng),
+    )
+}
+
+fn put(shared: &Shared, archive: &Archive, name: &str, sealed: &bytes::Bytes) -> Result<(), Error> {
+    let mut attempts = 1;
+    loop {
+        shared.check_running()?;
+        match archive.put(name, sealed.clone()) {
+            Err(_) if attempts < PUT_ATTEMPTS => attempts += 1,
+            result => return result,
+        }
+        sleep(RETRY_PAUSE);
+    }
+}

@@ -1,0 +1,152 @@
+//! The calls for continuous backup, and the admin calls that restore an unjoined node.
+
+use super::call::{Call, Service};
+use super::errors::{Code, Status};
+use super::kv::propose;
+use super::permissions::Request;
+use quorate_backup::restore::{self, Progress, Restorer};
+use quorate_backup::upload::{Archiver, Keeping, Report};
+use quorate_base::env::threads::offload;
+use quorate_kv::Op;
+use quorate_member::{AdminError, Bootstrap, Origin, Phase, RequestError};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a waiting call checks the archive's end.
+const WAIT_POLL: Duration = Duration::from_millis(50);
+/// After how many of those checks it makes the member upload or list again.
+const POLLS_PER_HURRY: u32 = 20;
+
+impl Call<'_> {
+    /// Returns the URL and the state of the archive, or `None` if backup is off.
+    pub async fn backup_status(self) -> Result<Option<(String, Report)>, Status> {
+        let _room = self.enter(Request::BackupStatus).await?;
+        let service = &self.client.service;
+        service
+            .config
+            .backups
+            .archiver
+            .iter()
+            .for_each(|it| it.refresh());
+        Ok(service.backup_report())
+    }
+
+    /// Waits until every write that was acknowledged before the call can be restored.
+    pub async fn await_backup(self) -> Result<(String, Report), Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        let (service, archiver) = (&self.client.service, self.client.service.archiver()?);
+        // A new entry makes the leader upload a log even if no key has changed.
+        propose(self.client, Op::Noop).await?;
+        let log = self.client.fresh_reader(Request::Maintenance).await?.log();
+        let index = log.snapshotter().newest_mark().applied.index.0;
+        drop(log);
+        let mut polls = 0_u32;
+        loop {
+            if polls.is_multiple_of(POLLS_PER_HURRY) {
+                archiver.hurry();
+            }
+            service.clock.timer(WAIT_POLL).await;
+            polls += 1;
+            service.check_joined(&service.member())?;
+            let report = archiver.report();
+            if report.bases.is_some() && report.end.is_some_and(|it| it.1.position.index >= index) {
+                return Ok((archiver.url().to_owned(), report));
+            }
+            // An earlier failure may have been fixed just before the call.
+            if let (true, Some(problem)) = (report.is_failing, report.problem)
+                && polls > 2 * POLLS_PER_HURRY
+            {
+                return Err(rejected(&problem));
+            }
+        }
+    }
+
+    /// Starts or polls the upload of a kept snapshot. Returns its progress and its URL.
+    pub async fn keep_snapshot(self, name: &str, token: u64) -> Result<(Keeping, String), Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        let archiver = self.client.service.archiver()?;
+        quorate_backup::check_kept_name(name)
+            .map_err(|why| Status::new(Code::InvalidArgument, format!("quorate: {why}")))?;
+        self.client.fresh_reader(Request::Maintenance).await?;
+        match archiver.keep(name, token) {
+            Keeping::Failed(why) => Err(rejected(&why)),
+            progress => Ok((progress, archiver.kept_url(name))),
+        }
+    }
+
+    /// Starts to restore a backup into this unjoined node.
+    pub fn restore(self, request: restore::Request) -> Result<(), AdminError> {
+        let restorer = self.client.service.restorer().ok_or_else(not_unjoined)?;
+        restorer.request(request).map_err(invalid)
+    }
+
+    /// Like [`Call::bootstrap`], with the restored data at `position`.
+    pub async fn bootstrap_restored(
+        self,
+        bootstrap: Bootstrap,
+        position: String,
+    ) -> Result<bool, AdminError> {
+        let service = &self.client.service;
+        if service.is_member(bootstrap.cluster_uuid, bootstrap.member_id) {
+            return Ok(true);
+        }
+        let restorer = service.restorer().ok_or_else(not_unjoined)?;
+        let taker = Arc::clone(restorer);
+        let bump = offload(move || taker.take(&position))
+            .await
+            .ok_or(RequestError::Stopped)?;
+        let origin = Origin::Restored {
+            bump: bump.map_err(invalid)?,
+        };
+        let result = service.handle.bootstrap_from(bootstrap, origin).await;
+        // After a failure the data may be gone, so the next request restores it again.
+        result.inspect_err(|_| restorer.abort()).map(|()| false)
+    }
+}
+
+impl Service {
+    /// Returns the URL and the state of the archive, without contacting the bucket.
+    pub fn backup_report(&self) -> Option<(String, Report)> {
+        let archiver = self.config.backups.archiver.as_ref()?;
+        Some((archiver.url().to_owned(), archiver.report()))
+    }
+
+    /// Returns the progress of the restore, while this node is unjoined.
+    pub fn restore_progress(&self) -> Option<Progress> {
+        self.restorer()?.progress()
+    }
+
+    /// Deletes restored data before the node becomes a member without it.
+    pub(super) async fn discard_restore(&self) -> Result<(), AdminError> {
+        let Some(restorer) = self.restorer().cloned() else {
+            return Ok(());
+        };
+        let discarded = offload(move || restorer.discard()).await;
+        discarded.ok_or(RequestError::Stopped)?.map_err(invalid)
+    }
+
+    fn restorer(&self) -> Option<&Arc<Restorer>> {
+        let restorer = self.config.backups.restorer.as_ref();
+        restorer
+            .filter(|_| self.member().phase == Phase::Unjoined && !self.config.starts_from_flags)
+    }
+
+    fn archiver(&self) -> Result<&Archiver, Status> {
+        self.config.backups.archiver.as_deref().ok_or_else(|| {
+            rejected("continuous backup is off. Set --backup-url, or spec.backup in the KvCluster")
+        })
+    }
+}
+
+fn rejected(why: &str) -> Status {
+    Status::new(Code::FailedPrecondition, format!("quorate: {why}"))
+}
+
+fn invalid(error: quorate_backup::Error) -> AdminError {
+    AdminError::Invalid(error.to_string())
+}
+
+fn not_unjoined() -> AdminError {
+    let why = "only an unjoined node with --managed restores a backup. Nothing was changed";
+    AdminError::Invalid(why.to_owned())
+}
