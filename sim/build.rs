@@ -5,11 +5,12 @@ use std::path::Path;
 use std::{env, fs, io};
 
 /// The sources that have marks.
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 6] = [
     "../raft/src",
     "../node/storage/src",
     "../node/kv/src",
     "../node/member/src",
+    "../node/backup/src",
     "src",
 ];
 

@@ -22,7 +22,9 @@ pub enum Part {
     Levels,
     /// Simulates 50,000 seeds with users and permissions.
     Auth,
-    /// Simulates 50,000 more seeds, and checks that all six parts reached each mark 100 times.
+    /// Simulates 50,000 seeds with backup, restores and a standby.
+    Backup,
+    /// Simulates 50,000 more seeds, and checks that all seven parts reached each mark 100 times.
     MoreNodes,
     /// Checks that the simulator finds its injected bugs.
     Planted,
@@ -79,6 +81,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::Watches => simulate("--nodes --start 100001 --seeds 50000"),
         Part::Levels => simulate("--nodes --start 1000001 --seeds 50000"),
         Part::Auth => simulate("--nodes --start 2000001 --seeds 50000"),
+        Part::Backup => simulate("--nodes --start 5000001 --seeds 50000"),
         Part::Fuzz => fuzz::run(&fuzz::Options {
             targets: Vec::new(),
             seconds: 600,

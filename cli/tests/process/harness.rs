@@ -65,6 +65,11 @@ impl Deref for Cluster {
 impl Cluster {
     /// Starts three members and waits until each serves.
     pub fn start() -> Self {
+        Self::start_with("")
+    }
+
+    /// Like [`Cluster::start`], with more flags for every start, separated by spaces.
+    pub fn start_with(flags: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let server = Server {
             name: "quorate",
@@ -72,7 +77,7 @@ impl Cluster {
             first: &["node"],
             more: &["--log-level=info"],
         };
-        let members = cluster::Cluster::start(&server, dir.path(), free_ports());
+        let members = cluster::Cluster::start_with(&server, dir.path(), free_ports(), flags);
         let members = members.expect("the cluster starts");
         let cluster = Self { members, dir };
         cluster.wait_ready(&[0, 1, 2]);

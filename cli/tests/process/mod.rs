@@ -3,6 +3,7 @@
 //!
 //! `QUORATE_TEST_ROUNDS` sets the number of iterations. Nightly runs use 20.
 
+mod backup;
 mod browsing;
 mod coordination;
 mod directories;

@@ -1,1 +1,189 @@
+//! Tests of the format and of the pure decisions. The simulator and the tests of the `quorate`
+//! binary cover uploads and restores.
 
+use crate::catalog::{self, Catalog, Timeline};
+use crate::envelope::{self, Rejected};
+use crate::names::{Base, Log, Point, Position, TimelineName};
+use crate::store::{Access, Location};
+use crate::{Archive, Keys, Selector, Target, check_kept_name, plan, prune};
+use quorate_base::env::Object;
+use std::time::{Duration, UNIX_EPOCH};
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn keys(numbers: &[u8]) -> Keys {
+    let lines = numbers.iter().map(|it| format!("{it:064x}\n"));
+    Keys::parse(lines.collect::<String>().as_bytes()).unwrap()
+}
+
+/// The state at an index, whose revision is the index too, and whose time is that many seconds.
+fn point(index: u64) -> Point {
+    Point {
+        position: Position { index, digest: index * 31 },
+        revision: index,
+        unix_ms: index * 1000,
+    }
+}
+
+fn log(from: u64, to: u64) -> Log {
+    Log { from: point(from).position, to: point(to), bytes: 1 }
+}
+
+fn base(index: u64) -> Base {
+    Base { at: point(index), bytes: 1, key: 0, id: index }
+}
+
+fn name(started_s: u64, cluster: u128) -> TimelineName {
+    TimelineName { started_s, cluster, epoch: 1, random: 7, is_encrypted: false }
+}
+
+fn timeline(name: TimelineName, bases: &[u64], logs: &[(u64, u64)], written_ms: u64) -> Timeline {
+    let folder = name.to_string();
+    let bases = bases.iter().map(|it| base(*it).name(&folder));
+    let names = bases.chain(logs.iter().map(|(from, to)| log(*from, *to).name(&folder)));
+    let object = |(number, name)| Object { name, bytes: 1, modified_ms: written_ms + number };
+    Timeline::of(name, &Vec::from_iter((0..).zip(names).map(object)))
+}
+
+fn directory(dir: &tempfile::TempDir) -> Archive {
+    let location = Location::new(&format!("file://{}/a", dir.path().display()), Access::default());
+    location.unwrap().opener()().unwrap()
+}
+
+/// Returns the index of the base and the ends of the logs that a restore reads, or the error.
+fn planned(timelines: &[Timeline], target: Target) -> String {
+    let catalog = Catalog { timelines: timelines.to_vec(), ..Catalog::default() };
+    let (archive, timeline) = (directory(&tempfile::tempdir().unwrap()), None);
+    match plan::plan(&archive, &catalog, &Selector { target, timeline }) {
+        Ok(plan) => {
+            let ends = Vec::from_iter(plan.logs.iter().map(|it| it.to.revision));
+            format!("{} {ends:?}", plan.base.at.revision)
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+#[test]
+fn every_name_has_one_spelling() {
+    let (timeline, log, base) = (name(1_800_000_000, 0xab), log(1, 2), base(3));
+    let folder = timeline.to_string();
+    assert_eq!(folder, "20270115T080000Z-000000000000000000000000000000ab-1-00000007-plain");
+    assert_eq!(TimelineName::parse(&folder), Some(timeline));
+    assert_eq!(Log::parse(&folder, &log.name(&folder)), Some(log));
+    assert_eq!(Base::parse(&folder, &base.name(&folder)), Some(base));
+    assert_eq!(TimelineName::parse(&folder.replace("ab", "AB")), None);
+    assert_eq!(Log::parse(&folder, &format!("{} copy", log.name(&folder))), None);
+    assert_eq!(Log::parse(&folder, &log.name(&folder).replace("-2-", "-02-")), None);
+    assert_eq!(Log::parse(&folder, &self::log(2, 1).name(&folder)), None);
+    for invalid in ["", "..", "a/b", "-a", "é", &"a".repeat(101)] {
+        assert!(check_kept_name(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn any_change_to_an_object_or_its_name_is_damage() {
+    for keys in [Keys::default(), keys(&[1])] {
+        let object = envelope::seal("name", b"some content", &keys, [9; 32]);
+        assert_eq!(envelope::open("name", object.clone(), &keys).unwrap(), b"some content");
+        let is_damaged = |name, bytes| matches!(envelope::open(name, bytes, &keys), Err(Rejected::Damaged(_)));
+        assert!(is_damaged("other", object.clone()));
+        for at in 0..object.len() {
+            let mut flipped = object.clone();
+            flipped[at] ^= 1;
+            assert!(is_damaged("name", flipped) && is_damaged("name", object[..at].to_vec()), "{at}");
+        }
+        let shows_content = object.windows(7).any(|it| it == b"content");
+        assert_eq!(shows_content, keys.writing_id() == 0);
+    }
+}
+
+#[test]
+fn the_first_key_encrypts_and_every_key_decrypts() {
+    let object = envelope::seal("name", b"x", &keys(&[1, 2]), [9; 32]);
+    assert!(envelope::open("name", object.clone(), &keys(&[3, 1])).is_ok());
+    let Err(Rejected::Unreadable(why)) = envelope::open("name", object, &keys(&[2])) else {
+        panic!("the second key did not encrypt");
+    };
+    assert!(why.contains(&keys(&[1]).ids()), "{why}");
+}
+
+#[test]
+fn a_key_file_is_read_however_it_was_saved() {
+    let base64 = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=";
+    let text = format!("\u{feff}# current\r\n\r\n  \"{base64}\"  # since May\r\n{:064X}", 0xab);
+    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    for file in [text.as_bytes(), &utf16] {
+        assert_eq!(Keys::parse(file).unwrap().ids(), keys(&[1, 0xab]).ids());
+    }
+    let why = Keys::parse(b"\nsecret").err().unwrap();
+    assert!(why.contains("line 2") && !why.contains("secret"), "{why}");
+    assert!(Keys::parse(b"# nothing").is_err());
+}
+
+#[test]
+fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
+    let timeline = timeline(name(1, 1), &[], &[(1, 3), (3, 5), (3, 4), (4, 7), (5, 6), (8, 9)], 0);
+    let route = |start| catalog::route(point(start).position, &timeline.logs);
+    assert_eq!(route(2), [log(1, 3), log(3, 4), log(4, 7)]);
+    assert_eq!(route(5), [log(3, 5), log(4, 7)]);
+}
+
+#[test]
+fn a_restore_starts_at_the_newest_base_and_reads_only_the_logs_that_it_needs() {
+    let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)], 0)];
+    assert_eq!(planned(&all, Target::End), "6 [7, 9]");
+    assert_eq!(planned(&all, Target::Revision(2)), "2 []");
+    assert_eq!(planned(&all, Target::Revision(5)), "2 [4, 7]");
+    assert_eq!(planned(&all, Target::Time(6500)), "6 [7]");
+    assert!(planned(&all, Target::Revision(1)).contains("before the first point"));
+    assert!(planned(&all, Target::Time(9001)).contains("after the last point"));
+}
+
+#[test]
+fn a_restore_never_guesses() {
+    let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)], 0)];
+    assert!(planned(&holed, Target::End).contains("breaks off at"));
+    let first = timeline(name(1, 1), &[1], &[(1, 5)], 0);
+    let after_gap = [first.clone(), timeline(name(2, 1), &[8], &[(8, 9)], HOUR_MS)];
+    assert_eq!(planned(&after_gap, Target::End), "8 [9]");
+    assert!(planned(&after_gap, Target::Revision(6)).contains("is in a gap"));
+    let created_again = [first.clone(), timeline(name(2, 1), &[1], &[(1, 3)], HOUR_MS)];
+    assert!(planned(&created_again, Target::End).contains("has a higher revision"));
+    assert!(planned(&created_again, Target::Revision(2)).contains("is in both"));
+    assert_eq!(planned(&created_again, Target::Revision(4)), "1 [5]");
+    let cloned = [first, timeline(name(2, 2), &[1], &[(1, 6), (6, 7)], 0)];
+    assert!(planned(&cloned, Target::End).contains("at the same time"));
+}
+
+#[test]
+fn retention_keeps_the_base_before_the_window_and_whatever_is_not_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = directory(&dir);
+    let [old, own, foreign] = [name(1, 1), name(2, 1), name(1, 2)].map(|it| it.to_string());
+    // Each object with the hour in which it was written, and whether it stays.
+    let objects = [
+        (base(1).name(&old), 1, false),
+        (base(1).name(&foreign), 1, true),
+        (base(1).name("kept/first"), 1, true),
+        (base(2).name(&own), 2, false),
+        (base(2).part(&own, 0), 2, false),
+        (log(2, 3).name(&own), 3, false),
+        (base(4).part(&own, 0), 4, false),
+        (base(5).name(&own), 50, true),
+        (base(5).part(&own, 0), 50, true),
+        (log(3, 6).name(&own), 51, true),
+        (base(7).part(&own, 0), 99, true),
+        (base(8).name(&own), 100, true),
+    ];
+    let path = |name: &str| dir.path().join("a").join(name);
+    for (name, hour, _) in &objects {
+        archive.put(name, "x".into()).unwrap();
+        let file = std::fs::File::open(path(name)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS)).unwrap();
+    }
+    let deleted = prune::expire(&archive, name(2, 1), 10 * HOUR_MS, &mut |_, _| Ok(()));
+    assert_eq!(deleted.unwrap(), 5);
+    for (name, _, stays) in objects {
+        assert_eq!(path(&name).exists(), stays, "{name}");
+    }
+}

@@ -45,6 +45,7 @@ pub fn start(world: &Arc<World>) {
         *machine.program.lock() = Some(Program {
             config,
             settings_file: None,
+            store: None,
         });
     }
     world.spawn_daemon(|world, tape| {

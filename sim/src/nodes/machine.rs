@@ -4,6 +4,7 @@
 //! production code from the data directory up to the service layer. Only the layer that decodes
 //! client requests and encodes responses is left out.
 
+use super::backups::Store;
 use super::crash_states::Recording;
 use super::disk::Device;
 use super::network::SimNetwork;
@@ -13,6 +14,7 @@ use super::threads::{MachineClock, Process, Threads};
 use super::traps::Trap;
 use super::upgrades::Binary;
 use super::world::{POLL_MS, sleep_ms};
+use quorate_backup::upload::{Archiver, Report, Setup};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::{Image, Latency, SimDisk, Tape};
 use quorate_base::env::threads::{wait, wait_for};
@@ -26,7 +28,7 @@ use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
 use quorate_node::config::Start;
 use quorate_node::sim::Settings;
-use quorate_node::sim::{Config, Service};
+use quorate_node::sim::{Backups, Config, Service};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +65,8 @@ pub struct Machine {
 pub struct Program {
     pub config: NodeConfig,
     pub settings_file: Option<String>,
+    /// Set if the node backs up.
+    pub store: Option<Store>,
 }
 
 /// What has been done to the disk that is in a machine.
@@ -149,7 +153,12 @@ impl Machine {
         Arc::new(Self {
             name: format!("{}{FORK}", self.name.trim_end_matches(FORK)),
             disk,
-            program: Mutex::new(self.program.lock().clone()),
+            program: Mutex::new(
+                self.program
+                    .lock()
+                    .clone()
+                    .map(|it| Program { store: None, ..it }),
+            ),
             binary: Mutex::new(self.binary.lock().newest_so_far()),
             ..Arc::into_inner(blank).expect("there is no other reference to it")
         })
@@ -218,6 +227,7 @@ impl Machine {
                 .take_file(text.as_bytes())
                 .map_err(LifecycleError::Failed)?;
         }
+        let archiver = self.start_backup(program, running.handle(), &metrics, seed);
         let sigterm = Arc::new(Notify::new());
         self.state.lock().node = Some(Node {
             service: Service::new(
@@ -227,6 +237,10 @@ impl Machine {
                     watch_crowd: 1 + (seed / 8 % 4) as usize,
                     watch_progress_ms: 300,
                     bcrypt_cost: 4,
+                    backups: Backups {
+                        archiver: archiver.clone(),
+                        restorer: None,
+                    },
                     ..Config::of(config)
                 },
                 running.handle(),
@@ -244,8 +258,38 @@ impl Machine {
                 ended = running.ended() => return ended,
                 () = sigterm.notified() => running.stop().await,
             }
+            if let Some(archiver) = archiver {
+                archiver.close().await;
+            }
             Ok(())
         })
+    }
+
+    fn start_backup(
+        &self,
+        program: &Program,
+        handle: Handle,
+        metrics: &Arc<Metrics>,
+        seed: u64,
+    ) -> Option<Arc<Archiver>> {
+        let Store { archive, tuning } = program.store.clone()?;
+        let archiver = Archiver::start(Setup {
+            settings: program.config.backup.clone()?,
+            tuning,
+            opener: Arc::new(move || Ok(archive.clone())),
+            quota: Box::new(|| None),
+            handle,
+            clock: self.clock.clone(),
+            rng: Box::new(Tape::new(seed.rotate_left(1))),
+            metrics: Arc::clone(metrics),
+        });
+        Some(Arc::new(
+            archiver.expect("a simulated thread always starts"),
+        ))
+    }
+
+    pub fn backup_report(&self) -> Option<Report> {
+        Some(self.node()?.service.backup_report()?.1)
     }
 
     /// A node ends by itself only for a reason that lies outside of it.

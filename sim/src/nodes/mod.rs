@@ -11,9 +11,11 @@
 //! (`threads`). `clients` send requests while `faults` and `damage` inject failures. Either an
 //! `admin` or the operator (`kubernetes`) changes the membership. Then all faults are healed, and
 //! the responses that clients received (`history`) are checked against a copy of every revision of
-//! the store (`revisions`).
+//! the store (`revisions`). So are the restores of `backups`.
 
 mod admin;
+mod backups;
+mod bucket;
 mod clients;
 mod coroutine;
 mod crash_states;
@@ -41,6 +43,7 @@ pub use options::Options;
 use crate::trace::Trace;
 use crate::verdict::Total;
 use crate::violation::{Violation, ensure};
+use backups::Backups;
 use history::{Answer, Request};
 use kubernetes::Kubernetes;
 use machine::Machine;
@@ -138,6 +141,7 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         }
         world.spawn(permissions::run);
     }
+    let backups = world.options.has_backup.then(|| Backups::start(world));
     faults::start(world);
     clients::start(world);
     world.spawn(revisions::follow);
@@ -163,6 +167,8 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         let mut machines = world.members().into_iter().map(|(_, machine)| machine);
         machines.try_for_each(|machine| serves(world, &machine))
     })?;
+
+    backups.iter().try_for_each(|it| it.check(world))?;
 
     let (calls, revisions) = (world.calls.lock(), world.revisions.lock());
     history::judge(&calls, &revisions)?;

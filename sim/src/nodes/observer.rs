@@ -18,7 +18,8 @@ use tracing::{Dispatch, Event, Metadata, Subscriber};
 /// The target under which a member logs each entry that it applies.
 const APPLIED: &str = "applied";
 /// The crates whose log lines are part of a trace.
-const NODE_CRATES: [&str; 5] = [
+const NODE_CRATES: [&str; 6] = [
+    "quorate_backup",
     "quorate_base",
     "quorate_storage",
     "quorate_kv",

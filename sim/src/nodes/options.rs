@@ -66,6 +66,12 @@ pub struct Options {
     pub holders: u64,
     /// Whether auth is enabled, and permissions are granted and revoked.
     pub has_auth: bool,
+    /// Whether the members back up to a bucket, which a standby follows.
+    pub has_backup: bool,
+    /// Of a thousand calls to the bucket, those that fail.
+    pub bucket_failures: u64,
+    /// The longest time for which the bucket stays up or down, in ms; 0 if it is never down.
+    pub bucket_outages_ms: u64,
     /// Whether machines run the current binary. Otherwise all stay at the first feature level.
     pub has_levels: bool,
     /// The longest pause between two upgrades or rollbacks, in ms; 0 for none.
@@ -107,6 +113,9 @@ const KINDS: &[Kind<Options>] = kinds! {
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
     "upgrades": upgrades_ms = 0;
+    "bucket-outages": bucket_outages_ms = 0;
+    "bucket-failures": bucket_failures = 0;
+    "backup": has_backup = false;
     "auth": has_auth = false;
     "crash-states": crash_states = false;
     "stop-questions": stop_questions = false;
@@ -147,6 +156,9 @@ const FIRST_UPGRADED_SEED: u64 = 1_000_001;
 /// Earlier seeds have no users, for the same reason.
 const FIRST_AUTH_SEED: u64 = 2_000_001;
 
+/// Earlier seeds have no backup, for the same reason.
+const FIRST_BACKUP_SEED: u64 = 5_000_001;
+
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
@@ -168,6 +180,11 @@ impl Options {
             self.rollback_window_ms = one_of(tape, &[0, 2000, 10_000]);
         }
         self.has_auth = self.seed >= FIRST_AUTH_SEED && !self.operator && tape.chance(700);
+        self.has_backup = self.seed >= FIRST_BACKUP_SEED && self.has_levels && !self.operator;
+        if self.has_backup {
+            self.bucket_failures = some(tape, 600, 300);
+            self.bucket_outages_ms = maybe(tape, 500, &[3000, 15_000]);
+        }
     }
 }
 
@@ -204,6 +221,9 @@ impl Mixture for Options {
             operator: seed.is_multiple_of(OPERATOR_EVERY),
             compares: false,
             has_auth: false,
+            has_backup: false,
+            bucket_failures: 0,
+            bucket_outages_ms: 0,
             has_levels: seed >= FIRST_UPGRADED_SEED && seed % 8 != 6,
             upgrades_ms: 0,
             rollback_window_ms: 0,

@@ -366,7 +366,7 @@ pub struct MachineClock {
 }
 
 /// When simulations begin, in ms since 1970.
-const BEGINNING_MS: i64 = 1_800_000_000_000;
+pub const BEGINNING_MS: i64 = 1_800_000_000_000;
 
 impl MachineClock {
     pub fn new(threads: &Arc<Threads>) -> Self {

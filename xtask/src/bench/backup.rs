@@ -14,12 +14,12 @@ pub const ALL: &[Trial] = &[
     ("backup: migrate a million keys under writes", migrate),
 ];
 
-fn program(stage: &Stage) -> String {
+pub fn program(stage: &Stage) -> String {
     let program = &stage.servers[usize::from(QUORATE)].program;
     program.to_string_lossy().into_owned()
 }
 
-fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
+pub fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
     #[expect(clippy::disallowed_methods, reason = "a measurement")]
     let start = Instant::now();
     Ok((work()?, start.elapsed().as_secs_f64()))

@@ -45,12 +45,16 @@ impl Measured {
 impl Stage<'_> {
     /// A new cluster: what an earlier load has left in memory would hide what the next one takes.
     pub fn start(&self, which: u16) -> Result<Cluster> {
+        self.start_with(which, "")
+    }
+
+    pub fn start_with(&self, which: u16, flags: &str) -> Result<Cluster> {
         let server = Server {
             more: &["--quota-backend-bytes=8000000000"],
             ..self.servers[usize::from(which)].clone()
         };
         let port = self.base_port + 100 * which;
-        Cluster::start(&server, &self.dir.join(server.name), port)
+        Cluster::start_with(&server, &self.dir.join(server.name), port, flags)
     }
 
     pub fn load(&self, cluster: &Cluster, args: &str) -> Result<Measured> {

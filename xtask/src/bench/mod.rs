@@ -4,6 +4,7 @@
 //! acknowledged write on a quorum. CPU time is read from `/proc`, summed over the three members and
 //! divided by the number of successful requests.
 
+mod archive;
 mod backup;
 mod load;
 mod trials;
@@ -32,7 +33,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, a backup and a migration at scale (takes 15 minutes).
+    /// Also measure watchers, leases, backups and a migration at scale (takes 25 minutes).
     #[arg(long)]
     trials: bool,
     /// The first client port. The next few hundred ports must be free.
@@ -215,7 +216,7 @@ pub fn run(options: &Options) -> Result<()> {
             dir: &dir,
             base_port: options.base_port,
         };
-        for (name, trial) in trials::ALL.iter().chain(backup::ALL) {
+        for (name, trial) in trials::ALL.iter().chain(backup::ALL).chain(archive::ALL) {
             if name.contains(&options.only) {
                 println!("{name}");
                 let found = trial(&stage).with_context(|| *name)?;

@@ -49,6 +49,7 @@ pub struct Cluster {
     members: [Option<Child>; SLOTS],
     base_port: u16,
     server: Server,
+    flags: String,
     dir: PathBuf,
 }
 
@@ -56,10 +57,16 @@ impl Cluster {
     /// Starts three members with their data under `dir`, and waits until each is healthy. They
     /// listen from `base_port` on.
     pub fn start(server: &Server, dir: &Path, base_port: u16) -> Result<Self> {
+        Self::start_with(server, dir, base_port, "")
+    }
+
+    /// Like [`Cluster::start`], with more flags for every start, separated by spaces.
+    pub fn start_with(server: &Server, dir: &Path, base_port: u16, flags: &str) -> Result<Self> {
         let mut cluster = Self {
             members: Default::default(),
             base_port,
             server: server.clone(),
+            flags: flags.to_owned(),
             dir: dir.to_path_buf(),
         };
         // Another server on one of these ports would respond in place of ours.
@@ -144,6 +151,7 @@ impl Cluster {
             .arg(format!("--listen-peer-urls={}", self.peer_url(slot)))
             .arg("--log-level=warn")
             .args(self.server.more)
+            .args(self.flags.split_whitespace())
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -257,10 +265,19 @@ impl Cluster {
 
     /// Returns a member's resident memory in bytes.
     pub fn resident_bytes(&self, slot: usize) -> Result<u64> {
+        self.memory_bytes(slot, "VmRSS:")
+    }
+
+    /// Returns the most resident memory that a member has had, in bytes.
+    pub fn peak_resident_bytes(&self, slot: usize) -> Result<u64> {
+        self.memory_bytes(slot, "VmHWM:")
+    }
+
+    fn memory_bytes(&self, slot: usize, field: &str) -> Result<u64> {
         let status = shell::read(Path::new(&format!("/proc/{}/status", self.pid(slot))))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
         let kib = line.and_then(|line| line.split_whitespace().next());
-        Ok(kib.context("no VmRSS")?.parse::<u64>()? * 1024)
+        Ok(kib.context("the process has no memory")?.parse::<u64>()? * 1024)
     }
 }
 

@@ -65,11 +65,20 @@ impl Server {
 
     /// Starts a server whose S3 port is on `host`, an address of this network namespace.
     pub fn start_on(dir: &Path, host: &str) -> Result<Self> {
-        // Another process can take a port between its choice and its use.
-        Self::try_start(dir, host).or_else(|_| Self::try_start(dir, host))
+        Self::launch(dir, host, None)
     }
 
-    fn try_start(dir: &Path, host: &str) -> Result<Self> {
+    /// Starts a server on loopback that serves HTTPS with this certificate and key, in PEM.
+    pub fn start_tls(dir: &Path, pair: &[String; 2]) -> Result<Self> {
+        Self::launch(dir, "127.0.0.1", Some(pair))
+    }
+
+    fn launch(dir: &Path, host: &str, tls: Option<&[String; 2]>) -> Result<Self> {
+        // Another process can take a port between its choice and its use.
+        Self::try_start(dir, host, tls).or_else(|_| Self::try_start(dir, host, tls))
+    }
+
+    fn try_start(dir: &Path, host: &str, tls: Option<&[String; 2]>) -> Result<Self> {
         let (program, keys) = (program()?, [Key::random()?, Key::random()?]);
         let dir = dir.join(&keys[0].id);
         fs::create_dir_all(&dir)?;
@@ -109,13 +118,20 @@ impl Server {
             command.arg(format!("-{service}.port={}", pair[0]));
             command.arg(format!("-{service}.port.grpc={}", pair[1]));
         }
+        let plain = format!("http://{host}:{}", ports[0]);
+        if let Some([certificate, key]) = tls {
+            fs::write(dir.join("tls.crt"), certificate)?;
+            fs::write(dir.join("tls.key"), key)?;
+            command.args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"]);
+            command.arg(format!("-s3.port.https={}", ports[8]));
+        }
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
         let mut server = Self {
             process: command.spawn()?,
-            endpoint: format!("http://{host}:{}", ports[0]),
+            endpoint: tls.map_or(plain.clone(), |_| format!("https://{host}:{}", ports[8])),
             keys,
         };
         let (agent, filer) = (http::agent(), format!("http://127.0.0.1:{}", ports[2]));
@@ -134,7 +150,7 @@ impl Server {
             };
             let bucket = format!("{filer}/buckets/{BUCKET}/");
             drop(agent.post(&bucket).send_empty());
-            Ok(is_up(bucket) && is_up(format!("{}/status", server.endpoint)))
+            Ok(is_up(bucket) && is_up(format!("{plain}/status")))
         })?;
         Ok(server)
     }
@@ -153,7 +169,7 @@ impl Drop for Server {
 }
 
 fn free_ports() -> Result<Vec<u16>> {
-    let listeners = (0..8).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let listeners = (0..9).map(|_| TcpListener::bind("127.0.0.1:0"));
     let listeners = listeners.collect::<Result<Vec<_>, _>>()?;
     listeners
         .iter()

@@ -1,0 +1,88 @@
+//! Runs a member whose bucket is misconfigured, denies it, or hangs.
+
+use super::super::harness::{free_ports, http, spawn_node, wait_for, wait_serving};
+use super::Shell;
+use quorate_support::s3;
+use serde_json::Value;
+
+const QUOTA_BYTES: usize = 16 << 20;
+
+fn metric(port: u16, name: &str) -> f64 {
+    let (_, text) = http(port, "GET", "/metrics", "").expect("the member responds");
+    let value = text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
+    value.and_then(|it| it.parse().ok()).expect("the metric exists")
+}
+
+fn wait_for_problem(sh: &Shell, health: &str, text: &str) {
+    wait_for(&format!("the health {health} with {text:?}"), || {
+        let output = sh.output("backup status -o json");
+        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let has_text = status["problem"].as_str().is_some_and(|it| it.contains(text));
+        !output.status.success() && status["health"] == health && has_text
+    });
+}
+
+#[test]
+fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
+    let (mut sh, port) = (Shell::new(), free_ports());
+    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let pair = [issued.cert.pem(), issued.signing_key.serialize_pem()];
+    let server = s3::Server::start_tls(sh.dir.path(), &pair).unwrap();
+    let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
+    let archive = format!(
+        "s3://{}/a --backup-endpoint={} --backup-credentials={} --backup-ca-file={}",
+        s3::BUCKET,
+        server.endpoint,
+        sh.path("credentials").display(),
+        sh.write("ca.crt", &other.cert.pem()),
+    );
+    let flags = format!(
+        "--backup-url={archive} --backup-interval=1s --quota-backend-bytes={QUOTA_BYTES} \
+         --data-dir={} --listen-client-urls=http://127.0.0.1:{port} \
+         --advertise-client-urls=http://127.0.0.1:{port} --listen-peer-urls=http://127.0.0.1:{}",
+        sh.path("data").display(),
+        port + 1,
+    );
+    let node = spawn_node(&Vec::from_iter(flags.split(' ').map(str::to_owned)), &sh.path("log"));
+    let _node = scopeguard::guard(node, |mut it| drop(it.kill().and_then(|()| it.wait())));
+    wait_serving(port);
+    sh.endpoints = format!("127.0.0.1:{port}");
+
+    wait_for_problem(&sh, "Misconfigured", "credentials");
+    sh.write("credentials", &s3::Key::random().unwrap().file());
+    wait_for_problem(&sh, "Unreachable", "unknown CA");
+    sh.write("ca.crt", &pair[0]);
+    wait_for_problem(&sh, "Denied", "Check the credentials");
+    sh.fails("backup wait", "Check the credentials");
+    for key in &server.keys {
+        sh.write("credentials", &key.file());
+        sh.ok(&format!("put {} x", key.id));
+        wait_for("the upload", || sh.output("backup wait").status.success());
+    }
+
+    server.signal("STOP").unwrap();
+    sh.ok("put short outage");
+    wait_for("a lag", || metric(port, "quorate_backup_lag_seconds") >= 2.0);
+    server.signal("CONT").unwrap();
+    wait_for("the upload", || sh.output("backup wait").status.success());
+    assert_eq!(sh.pairs(&format!("short --archive {archive}")), "short=outage");
+    assert!(metric(port, "quorate_backup_gaps_total") < 1.0);
+
+    server.signal("STOP").unwrap();
+    let (body, mut shrinks, mut bytes) = (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
+    while shrinks < 3 {
+        let (status, response) = http(port, "PUT", "/kv/large", &body).unwrap();
+        assert_eq!(status, 200, "{response}");
+        let revision = &serde_json::from_str::<Value>(&response).unwrap()["revision"];
+        sh.ok(&format!("compact {revision}"));
+        let before = std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
+        shrinks += usize::from(bytes < before);
+    }
+    server.signal("CONT").unwrap();
+    wait_for("the upload", || sh.output("backup wait").status.success());
+    assert_eq!(metric(port, "quorate_backup_gaps_total").to_string(), "1");
+    let listed = sh.output(&format!("backup list {archive} -o simple"));
+    assert_eq!(String::from_utf8_lossy(&listed.stdout).lines().count(), 2, "{listed:?}");
+    assert!(String::from_utf8_lossy(&listed.stderr).contains("there is a gap between"), "{listed:?}");
+    assert_eq!(sh.export(&format!("--archive {archive}")), sh.export(""));
+}

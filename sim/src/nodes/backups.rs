@@ -1,0 +1,399 @@
+//! Runs continuous backup and a standby against a faulty bucket, and checks the archive.
+//!
+//! The archive is copied at random moments. At the end, each copy is restored to random points, and
+//! the results are compared with the checker's copy of every revision.
+
+use super::bucket::SimBucket;
+use super::clients::{entry, interval};
+use super::history::{Answer, Keys};
+use super::machine::Machine;
+use super::revisions::copy_from;
+use super::threads::BEGINNING_MS;
+use super::world::{Stage, World, sleep_ms};
+use crate::violation::{Violation, ensure};
+use quorate_backup::restore::{Destination, Restored, Standby, restore};
+use quorate_backup::upload::{Report, Tuning};
+use quorate_backup::{Archive, Catalog, Error, Selector, Span, Target, TimelineName, verify};
+use quorate_base::env::Rng;
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::sim::{SimDisk, Tape};
+use quorate_kv::RangeRequest;
+use quorate_node::client::Terms;
+use quorate_node::config::Backup;
+use std::fmt::Display;
+use std::sync::Arc;
+
+const URL: &str = "s3://simulated";
+/// How long a healed bucket and cluster may take to archive everything.
+const CATCH_UP_MS_MAX: u64 = 400_000;
+
+/// What the members of a run back up to.
+#[derive(Clone)]
+pub struct Store {
+    pub archive: Archive,
+    pub tuning: Tuning,
+}
+
+pub struct Backups {
+    bucket: Arc<SimBucket>,
+    keys: quorate_backup::Keys,
+    retention_ms: Option<u64>,
+    /// Copies of the archive from the time of the faults.
+    copies: Mutex<Vec<Archive>>,
+    standby: Mutex<Option<(Standby, Destination)>>,
+}
+
+/// The end of a timeline at some moment.
+struct Seen {
+    at_ms: u64,
+    timeline: TimelineName,
+    index: u64,
+}
+
+impl Backups {
+    /// Adds the backup flags to every machine's program.
+    pub fn start(world: &Arc<World>) -> Arc<Self> {
+        let (options, mut tape) = (&world.options, Tape::new(world.random()));
+        let mut one_of = |values: &[u64]| *tape.pick(values).expect("there are values");
+        let key = format!("{:064x}", options.seed);
+        let keys = quorate_backup::Keys::parse(key.as_bytes())
+            .ok()
+            .filter(|_| one_of(&[0, 1]) > 0);
+        let latency_ms = one_of(&[1, 20, 200]);
+        let backups = Arc::new(Self {
+            bucket: SimBucket::new(
+                &world.threads,
+                options.seed,
+                options.bucket_failures,
+                latency_ms,
+            ),
+            keys: keys.unwrap_or_default(),
+            retention_ms: Some(one_of(&[0, 6000, 15_000])).filter(|it| *it > 0),
+            copies: Mutex::default(),
+            standby: Mutex::default(),
+        });
+        let tuning = Tuning {
+            log_bytes: one_of(&[1, 2000, 100_000]) as usize,
+            part_bytes: one_of(&[4096, 100_000]) as usize,
+            heartbeat_ms: 3000,
+            survey_ms: one_of(&[4000, 60_000]),
+            base_age_ms: one_of(&[4000, 12_000, 600_000]),
+            base_logs: 100,
+        };
+        let settings = Backup {
+            url: URL.to_owned(),
+            interval_ms: one_of(&[250, 1000, 3000]),
+            retention_ms: backups.retention_ms,
+            ..Backup::default()
+        };
+        for machine in &world.machines {
+            let mut program = machine.program.lock();
+            let program = program
+                .as_mut()
+                .expect("the administrator has configured it");
+            let archive = backups.archive(&backups.bucket);
+            (program.config.backup, program.store) =
+                (Some(settings.clone()), Some(Store { archive, tuning }));
+        }
+        let actors: [fn(&Self, &World, &mut Tape); 3] = [Self::outages, Self::audit, Self::follow];
+        for actor in actors {
+            let backups = Arc::clone(&backups);
+            world.spawn(move |world, tape| actor(&backups, world, tape));
+        }
+        backups
+    }
+
+    fn archive(&self, bucket: &Arc<SimBucket>) -> Archive {
+        Archive::new(URL.to_owned(), Arc::clone(bucket) as _, self.keys.clone())
+    }
+
+    /// The last outage can last until [`Backups::check`], so the cluster must heal during it.
+    fn outages(&self, world: &World, tape: &mut Tape) {
+        while world.options.bucket_outages_ms > 0
+            && world.pause(tape, world.options.bucket_outages_ms)
+        {
+            let is_down = tape.chance(500);
+            world.observer.note(|| format!("bucket is down: {is_down}"));
+            self.bucket.set_down(is_down);
+        }
+    }
+
+    /// Checks the archive's listing against what the members report, and against earlier listings.
+    fn audit(&self, world: &World, tape: &mut Tape) {
+        let (mut seen, mut was_short) = (Vec::new(), false);
+        while world.pause(tape, 1500) {
+            let reports = Vec::from_iter(world.machines.iter().filter_map(|it| it.backup_report()));
+            let copy = self.archive(&self.bucket.freeze());
+            let catalog = Catalog::read(&copy).expect("a copy never fails");
+            was_short |= world.machines.iter().any(|it| is_short_of_space(it));
+            let kept = self.check_kept(world, &catalog, &mut seen);
+            let reported = reports.iter().try_for_each(|report| {
+                self.check_gap(world, &catalog, report, was_short)?;
+                check_reached(&catalog, report)
+            });
+            if let Err(Violation { property, what }) = kept.and(reported) {
+                world.observer.ensure(false, property, || what);
+            }
+            if tape.chance(80) {
+                self.copies.lock().push(copy);
+            }
+        }
+    }
+
+    /// Every end that was seen within the retention must still be restorable.
+    fn check_kept(
+        &self,
+        world: &World,
+        catalog: &Catalog,
+        seen: &mut Vec<Seen>,
+    ) -> Result<(), Violation> {
+        let cutoff_ms = self
+            .retention_ms
+            .map_or(0, |it| world.now_ms().saturating_sub(it));
+        seen.retain(|it| it.at_ms > cutoff_ms);
+        let spans = Vec::from_iter(catalog.timelines.iter().map(|it| (it, it.spans())));
+        for Seen {
+            at_ms,
+            timeline,
+            index,
+        } in &*seen
+        {
+            let found = spans
+                .iter()
+                .filter(|(it, _)| it.name == *timeline)
+                .flat_map(|it| &it.1);
+            let has = |it: &Span| (it.from.position.index..=it.to.position.index).contains(index);
+            ensure(found.clone().any(has), "archive-keeps", || {
+                let found = Vec::from_iter(found);
+                format!("index {index} of {timeline} was restorable at {at_ms} ms; now: {found:?}")
+            })?;
+        }
+        for (number, (timeline, spans)) in (1..).zip(&spans) {
+            // An earlier timeline expires as a whole, after its last write.
+            let is_newest = number == catalog.timelines.len() && self.bucket.folders().len() == 1;
+            seen.extend(spans.last().map(|span| Seen {
+                at_ms: if is_newest {
+                    world.now_ms()
+                } else {
+                    *timeline.written_ms.start()
+                },
+                timeline: timeline.name,
+                index: span.to.position.index,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Only damage or a full disk may break an established timeline.
+    fn check_gap(
+        &self,
+        world: &World,
+        catalog: &Catalog,
+        report: &Report,
+        was_short: bool,
+    ) -> Result<(), Violation> {
+        let Some(gap) = &report.gap else {
+            return Ok(());
+        };
+        let (options, folders) = (&world.options, self.bucket.folders());
+        let is_harmed =
+            options.damage + options.data_loss + options.disk_errors + options.full_disks > 0;
+        // Leaders that start the first timeline at the same time each start their own.
+        let is_established = catalog.timelines.iter().any(|it| {
+            let name = it.name.to_string();
+            !it.bases.is_empty() && folders.len() <= 2 && folders[0] == name && gap.contains(&name)
+        });
+        let is_forced = is_harmed || options.traps || was_short || !is_established;
+        ensure(is_forced, "gap-only-when-forced", || gap.clone())
+    }
+
+    /// Runs a standby, whose machine loses power now and then.
+    fn follow(&self, world: &World, tape: &mut Tape) {
+        let (disk, archive) = (SimDisk::new(tape.next_u64()), self.archive(&self.bucket));
+        let to = destination(&disk, tape);
+        let mut standby = Standby::new(to.clone(), URL.to_owned(), None);
+        let revision = |standby: &Standby| standby.restored().map(|it| it.point.revision);
+        while world.stage() == Stage::Faults {
+            sleep_ms(tape.between(1, 4000));
+            if let Err(error) = standby.poll(&archive, tape.chance(300), &mut |_, _| Ok(())) {
+                let is_expected = !matches!(error, Error::Damaged { .. } | Error::Storage(_));
+                world.observer.ensure(is_expected, "archive-true", || {
+                    format!("the standby: {error}")
+                });
+            }
+            if tape.chance(100) {
+                let before = revision(&standby);
+                drop(standby);
+                disk.crash();
+                standby = Standby::new(to.clone(), URL.to_owned(), None);
+                world
+                    .observer
+                    .ensure(revision(&standby) == before, "standby-resumes", || {
+                        format!(
+                            "it had revision {before:?}, and resumed at {:?}",
+                            revision(&standby)
+                        )
+                    });
+            }
+        }
+        *self.standby.lock() = Some((standby, to));
+    }
+
+    /// Heals the bucket, waits for the archive to catch up, and restores it.
+    pub fn check(&self, world: &World) -> Result<(), Violation> {
+        self.bucket.heal();
+        let (tape, members) = (&mut Tape::new(world.random()), world.members());
+        let (_, machine) = tape.pick(&members).expect("the cluster has members");
+        let last = copy_from(world, machine).cast_unsigned();
+        world.eventually(CATCH_UP_MS_MAX, || {
+            let waited = machine.ask(|client| async move {
+                client.call(Terms::default()).await_backup().await.map(drop)
+            });
+            ensure(matches!(waited, Some(Ok(()))), "archive-reaches", || {
+                format!(
+                    "{waited:?}; {} reports {:?}",
+                    machine.name,
+                    machine.backup_report()
+                )
+            })
+        })?;
+        let (copy, mut copies) = (
+            self.archive(&self.bucket.freeze()),
+            self.copies.lock().clone(),
+        );
+        copy_from(world, machine);
+        let (mut standby, to) = self.standby.lock().take().expect("its thread has ended");
+        standby
+            .catch_up(&copy, &mut |_, _| Ok(()))
+            .map_err(failed("the standby's last poll"))?;
+        let promoted = standby.finish().map_err(failed("the promotion"))?;
+        ensure(promoted.point.revision >= last, "archive-reaches", || {
+            format!(
+                "the standby has {}, but the cluster has revision {last}",
+                promoted.point
+            )
+        })?;
+        compare(world, &to, &promoted)?;
+        let (to, newest) = (
+            destination(&SimDisk::new(0), tape),
+            promoted.timeline.map(|it| it.to_string()),
+        );
+        let verified = verify::verify(
+            &copy,
+            newest.as_deref(),
+            tape.chance(100),
+            &to,
+            &mut |_, _| Ok(()),
+        );
+        compare(
+            world,
+            &to,
+            &verified.map_err(failed("the verification"))?.restored,
+        )?;
+        copies.push(copy);
+        copies
+            .iter()
+            .try_for_each(|copy| check_restores(world, copy, tape))
+    }
+}
+
+fn is_short_of_space(machine: &Machine) -> bool {
+    let space = machine.disk.door().space();
+    space.is_ok_and(|it| it.free_bytes < it.total_bytes / 4)
+}
+
+fn failed(what: impl Display) -> impl FnOnce(Error) -> Violation {
+    move |error| Violation {
+        property: "archive-true",
+        what: format!("{what} failed: {error}"),
+    }
+}
+
+fn destination(disk: &SimDisk, tape: &mut Tape) -> Destination {
+    disk.set_capacity(64 << 20);
+    Destination::new(disk.door(), "restored", tape.next_u64())
+}
+
+/// The newest timeline must reach as far as any member reports.
+fn check_reached(catalog: &Catalog, report: &Report) -> Result<(), Violation> {
+    let (Some((name, end)), Some(_), Some(newest)) =
+        (report.end, report.bases, catalog.timelines.last())
+    else {
+        return Ok(());
+    };
+    let reached = newest.spans().last().map(|it| it.to.position.index);
+    ensure(
+        newest.name != name || reached >= Some(end.position.index),
+        "archive-reaches",
+        || format!("a member reports {end:?} in {name}, which reaches index {reached:?}"),
+    )
+}
+
+/// Restores a random revision and a random time of each period that the listing offers.
+fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(), Violation> {
+    let catalog = Catalog::read(archive).map_err(failed("the listing"))?;
+    for timeline in &catalog.timelines {
+        for Span { from, to } in timeline.spans() {
+            let revision = Target::Revision(tape.between(from.revision, to.revision));
+            let time = (world.options.clocks == 0)
+                .then(|| Target::Time(tape.between(from.unix_ms, to.unix_ms)));
+            for target in [revision].into_iter().chain(time) {
+                let (into, timeline) = (
+                    destination(&SimDisk::new(0), tape),
+                    Some(timeline.name.to_string()),
+                );
+                let restored = restore(
+                    archive,
+                    &Selector { target, timeline },
+                    &into,
+                    &mut |_, _| Ok(()),
+                );
+                let restored = restored.map_err(failed(format!("the restore of {target}")))?;
+                check_target(world, target, restored.point.revision)?;
+                compare(world, &into, &restored)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A time includes every write that was acknowledged before it, and none that was sent after it.
+fn check_target(world: &World, target: Target, restored: u64) -> Result<(), Violation> {
+    let what = || format!("{target} was restored as revision {restored}");
+    let Target::Time(unix_ms) = target else {
+        return ensure(target == Target::Revision(restored), "archive-true", what);
+    };
+    let at_ms = unix_ms - BEGINNING_MS.cast_unsigned();
+    world.calls.lock().iter().try_for_each(|call| {
+        let Answer::Put { revision } = call.answer else {
+            return Ok(());
+        };
+        let is_right = match revision.cast_unsigned() <= restored {
+            true => call.began_ns / 1_000_000 <= at_ms,
+            false => call.ended_ns / 1_000_000 >= at_ms,
+        };
+        ensure(is_right, "archive-true", || {
+            format!("{}, but {call} made {revision}", what())
+        })
+    })
+}
+
+fn compare(world: &World, at: &Destination, restored: &Restored) -> Result<(), Violation> {
+    let read = || -> Result<(i64, Keys), Error> {
+        let found = at
+            .open()?
+            .reader()
+            .range(&RangeRequest::new(interval(None)))?;
+        Ok((found.revision.0, found.kvs.iter().map(entry).collect()))
+    };
+    let (revision, keys) = read().map_err(failed("reading the restored data"))?;
+    let expected = world.revisions.lock().get(&revision).cloned();
+    let is_true =
+        revision == restored.point.revision.cast_signed() && expected.as_ref() == Some(&keys);
+    ensure(is_true, "archive-true", || {
+        format!(
+            "{} has revision {revision} with {keys:?}, expected {expected:?}",
+            restored.point
+        )
+    })
+}
