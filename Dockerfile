@@ -1,12 +1,13 @@
 # syntax=docker/dockerfile:1
 # Builds the Quorate image. It contains one static binary, for members and for the operator.
 #   docker build --build-arg VERSION=0.1.1 -t quorate/quorate:0.1.1 .
-# The image has no shell and no libraries. It runs as a numeric non-root user and supports a
-# read-only root file system. A member writes only to its data directory.
+# The image has CA roots for backups over HTTPS, but no shell and no libraries. It runs as a numeric
+# non-root user and supports a read-only root file system. A member needs only its data directory.
 # `cargo xtask image` builds the same image without a container engine. A test compares the two.
 
 FROM rust:1.95.0-slim-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev && \
+RUN apt-get update && \
+    apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev && \
     rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
@@ -16,11 +17,12 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target="$(rustc -vV | sed -n 's/^host: //p')" && \
     cargo build --locked --release --package quorate --target "$target" && \
-    mkdir -p /image/usr/local/bin /image/etc /image/tmp && \
+    mkdir -p /image/usr/local/bin /image/etc/ssl/certs /image/tmp && \
     chmod 1777 /image/tmp && \
     cp "target/$target/release/quorate" /image/usr/local/bin/quorate
 RUN ! readelf --program-headers /image/usr/local/bin/quorate | grep -q INTERP && \
     ln -s quorate /image/usr/local/bin/etcd && \
+    cat /usr/share/ca-certificates/mozilla/*.crt > /image/etc/ssl/certs/ca-certificates.crt && \
     echo 'quorate:x:65532:65532:quorate:/:/sbin/nologin' > /image/etc/passwd && \
     echo 'quorate:x:65532:' > /image/etc/group
 

@@ -1,6 +1,7 @@
 //! Checks the `Dockerfile` against the constants of `cargo xtask image`, so that both build the
 //! same image.
 
+use super::roots::{BUNDLE, PACKAGE, SOURCE};
 use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STATIC_FLAGS, USER};
 use quorate_support::shell;
 
@@ -24,6 +25,8 @@ fn the_dockerfile_builds_the_same_image() {
 fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
     let mut wanted = vec![
         format!("FROM rust:{toolchain}-slim-bookworm AS build"),
+        format!("    apt-get install -y --no-install-recommends {PACKAGE} gcc libc6-dev && \\"),
+        format!("    cat {SOURCE}/*.crt > /image{BUNDLE} && \\"),
         format!("ENV RUSTFLAGS=\"{STATIC_FLAGS}\""),
         "FROM scratch".to_owned(),
         format!("USER {USER}"),

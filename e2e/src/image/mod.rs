@@ -2,7 +2,7 @@
 //! has the same contents as the image from the repository's `Dockerfile`.
 //!
 //! A test compares the `Dockerfile` with the constants here. The binary is linked statically
-//! against glibc, so the image needs no base. Two builds of one binary produce identical bytes.
+//! against glibc, so the image needs no base. The same binary and CA roots produce identical bytes.
 //!
 //! `--profile tests` builds an image in seconds from the test binary and its libraries. It is meant
 //! for repeated scenario runs, not for users.
@@ -11,6 +11,7 @@ pub mod archive;
 #[cfg(test)]
 mod dockerfile;
 mod libraries;
+mod roots;
 
 pub use libraries::program_of_the_tests;
 
@@ -116,6 +117,7 @@ pub fn build(options: &Options) -> Result<PathBuf> {
         );
     }
     let mut image = image(&name, &version, bytes);
+    image.files.push(roots::file()?);
     image.files.extend(libraries);
     archive::write(&image, &output)?;
     let size = std::fs::metadata(&output)?.len() as f64 / 1e6;
