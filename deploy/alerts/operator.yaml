@@ -1,7 +1,8 @@
 # Alerts on the operator's metrics, about its clusters and about itself. Load this file as Prometheus
 # rules, or let the chart create a PrometheusRule from it. The operator must be scraped with
 # job="quorate-operator" and honor_labels, because the labels namespace and cluster identify a
-# KvCluster. A hibernated cluster raises no availability alerts. The tests are in deploy/alerts/tests.
+# KvCluster. A hibernated cluster and a healthy standby raise no availability alerts. The tests are
+# in deploy/alerts/tests.
 groups:
   - name: quorate-clusters
     rules:
@@ -20,6 +21,7 @@ groups:
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_available) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: critical
@@ -32,6 +34,7 @@ groups:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: warning
@@ -92,6 +95,7 @@ groups:
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: warning
@@ -139,6 +143,17 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has had outdated members for one hour.'
           description: The number of voters with an outdated version or pod template is {{ $value }}. The rolling update is stalled, paused or manual. See the condition Ready.
           runbook_url: docs/runbook.md#quorateversionskew
+      - alert: QuorateBackupNotVerified
+        expr: |
+          time() - max by (namespace, cluster) (quorate_operator_backup_verified_timestamp_seconds) > 2 * 86400
+            unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not been verified for {{ $value | humanizeDuration }}.
+          description: The scheduled trial restore fails or does not run, so the archive may not be restorable. Check the log of the latest verification Job.
+          runbook_url: docs/runbook.md#quoratebackupnotverified
   - name: quorate-operator
     rules:
       - alert: QuorateOperatorDown

@@ -393,3 +393,58 @@ tests:
         eval_time: 61m
         exp_samples:
           - {labels: '{alertname="QuorateVersionSkew", cluster="orders"}', value: 1}
+  - name: a backup is not verified for two days
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-operator"}'
+        values: '1x3100'
+      - series: 'quorate_operator_backup_verified_timestamp_seconds{namespace="data", cluster="orders"}'
+        values: '1x2999 180000x10'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 48h30m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 49h30m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupNotVerified", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 50h5m
+        exp_samples: []
+  - name: the backup of a hibernated cluster needs no verification
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-operator"}'
+        values: '1x3100'
+      - series: 'quorate_operator_backup_verified_timestamp_seconds{namespace="data", cluster="orders"}'
+        values: '1x3000'
+      - series: 'quorate_operator_cluster_operation_age_seconds{namespace="data", cluster="orders", type="Hibernate"}'
+        values: '0+60x3000'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 50h
+        exp_samples: []
+  - name: a standby is quiet until it stops following
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-operator"}'
+        values: '1x120'
+      - series: 'quorate_operator_cluster_available{namespace="data", cluster="orders"}'
+        values: '0x120'
+      - series: 'quorate_operator_cluster_members_ready{namespace="data", cluster="orders"}'
+        values: '0x120'
+      - series: 'quorate_operator_cluster_members_desired{namespace="data", cluster="orders"}'
+        values: '3x120'
+      - series: 'quorate_operator_cluster_condition{namespace="data", cluster="orders", type="QuorumHealthy", status="Unknown", reason="Standby"}'
+        values: '1x90 stale'
+      - series: 'quorate_operator_cluster_condition{namespace="data", cluster="orders", type="Ready", status="True", reason="Standby"}'
+        values: '1x90 stale'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 105m
+        exp_samples:
+          - {labels: '{alertname="QuorateMembersNotReady", cluster="orders"}', value: 1}
+          - {labels: '{alertname="QuorateNotAvailable", cluster="orders"}', value: 1}

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 348942d11cf98268. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest dacd424f38c51ed4. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -110,6 +110,7 @@ spec:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} has no leader.'
         expr: |
           max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 0
+            unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
         labels:
           severity: critical
@@ -364,6 +365,103 @@ spec:
         for: 10m
         labels:
           severity: warning
+    - name: quorate-backup
+      rules:
+      - alert: QuorateBackupLagging
+        annotations:
+          description: Recent writes are not in the archive, and a restore would lose
+            them. Run `quorate backup status` to see the cause.
+          runbook_url: docs/runbook.md#quoratebackuplagging
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value
+            | humanizeDuration }} behind.
+        expr: |
+          max by (namespace, cluster) (
+            quorate_backup_lag_seconds{job="quorate-member"}
+              > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
+          )
+        for: 5m
+        labels:
+          severity: warning
+      - alert: QuorateBackupHoldHalfUsed
+        annotations:
+          description: That is more than half of its limit. At the limit, the member discards
+            that history and the archive gets a gap. Restore access to the bucket.
+          runbook_url: docs/runbook.md#quoratebackupholdhalfused
+          summary: A member of {{ $labels.namespace }}/{{ $labels.cluster }} holds {{
+            $value | humanize1024 }}B of history that is not archived.
+        expr: |
+          max by (namespace, cluster) (
+            quorate_backup_held_bytes{job="quorate-member"}
+              > quorate_backup_hold_limit_bytes{job="quorate-member"} / 2
+          )
+        for: 10m
+        labels:
+          severity: critical
+      - alert: QuorateBackupGap
+        annotations:
+          description: The leader could not continue its timeline and has started another.
+            The time between the two cannot be restored.
+          runbook_url: docs/runbook.md#quoratebackupgap
+          summary: The archive of {{ $labels.namespace }}/{{ $labels.cluster }} has a
+            new gap.
+        expr: |
+          max by (namespace, cluster) (
+            increase(quorate_backup_gaps_total{job="quorate-member"}[1h]) > 0
+              or
+            quorate_backup_gaps_total{job="quorate-member"} > 0
+              and time() - process_start_time_seconds{job="quorate-member"} < 3600
+          )
+        labels:
+          severity: warning
+      - alert: QuorateBackupNoBase
+        annotations:
+          description: The current timeline cannot be restored until the leader has uploaded
+            a base. Run `quorate backup status` to see the cause.
+          runbook_url: docs/runbook.md#quoratebackupnobase
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has had
+            no base for one hour.
+        expr: |
+          max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"}) == 0
+            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
+            and on (namespace, cluster) max_over_time(etcd_server_is_leader{job="quorate-member"}[5m]) == 1
+        for: 1h
+        labels:
+          severity: critical
+      - alert: QuorateBackupBaseOld
+        annotations:
+          description: A base is due at least once a day. Without a new one, a restore
+            takes longer and expired objects are not deleted.
+          runbook_url: docs/runbook.md#quoratebackupbaseold
+          summary: The latest base of {{ $labels.namespace }}/{{ $labels.cluster }} is
+            {{ $value | humanizeDuration }} old.
+        expr: |
+          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
+        for: 1h
+        labels:
+          severity: warning
+      - alert: QuorateBackupPruneFailing
+        annotations:
+          description: The archive grows and keeps data beyond its retention. Allow the
+            credentials to delete objects, or set the retention to 0.
+          runbook_url: docs/runbook.md#quoratebackupprunefailing
+          summary: Expired objects in the archive of {{ $labels.namespace }}/{{ $labels.cluster
+            }} could not be deleted.
+        expr: |
+          sum by (namespace, cluster) (increase(quorate_backup_prune_failures_total{job="quorate-member"}[26h])) > 0
+        labels:
+          severity: warning
+      - alert: QuorateStandbyBehind
+        annotations:
+          description: The source cluster has stopped archiving, or the standby cannot
+            read the archive. A promotion could lose the writes since then.
+          runbook_url: docs/runbook.md#quoratestandbybehind
+          summary: The standby {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value
+            | humanizeDuration }} behind.
+        expr: |
+          max by (namespace, cluster) (quorate_backup_standby_lag_seconds{job="quorate-member"}) > 900
+        for: 10m
+        labels:
+          severity: warning
     - name: quorate-clusters
       rules:
       - alert: QuorateQuorumLost
@@ -388,6 +486,7 @@ spec:
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_available) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: critical
@@ -402,6 +501,7 @@ spec:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: warning
@@ -473,6 +573,7 @@ spec:
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
         for: 10m
         labels:
           severity: warning
@@ -521,6 +622,19 @@ spec:
             for one hour.'
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_version_skew) > 0
+        for: 1h
+        labels:
+          severity: warning
+      - alert: QuorateBackupNotVerified
+        annotations:
+          description: The scheduled trial restore fails or does not run, so the archive
+            may not be restorable. Check the log of the latest verification Job.
+          runbook_url: docs/runbook.md#quoratebackupnotverified
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not
+            been verified for {{ $value | humanizeDuration }}.
+        expr: |
+          time() - max by (namespace, cluster) (quorate_operator_backup_verified_timestamp_seconds) > 2 * 86400
+            unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
         for: 1h
         labels:
           severity: warning

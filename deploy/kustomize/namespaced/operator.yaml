@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 348942d11cf98268. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest dacd424f38c51ed4. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

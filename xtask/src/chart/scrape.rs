@@ -28,11 +28,18 @@ const METRICS_PORT: u16 = 2382;
 /// What the live cluster is called, as the queries ask for it.
 const NAMESPACE: &str = "local";
 
-/// Three members on loopback; the operator's queries are not asked.
+/// Three members on loopback that back up to a directory; the operator's queries are not asked.
 pub fn local(tools: &Tools) -> Result<()> {
     let server = cluster::quorate()?;
     let dir = folder("scrape");
-    let members = Cluster::start(&server, &dir.join("members"), BASE_PORT)?;
+    let mut members = Cluster::start(&server, &dir.join("members"), BASE_PORT)?;
+    let archive = dir.join("members/archive");
+    let backup = [format!("--backup-url=file://{}", archive.display())];
+    for slot in 0..3 {
+        members.stop(slot)?;
+        members.spawn(slot, &backup)?;
+        members.wait_healthy()?;
+    }
     let targets = (0..3).map(|slot| {
         let address = format!("127.0.0.1:{}", members.port(slot));
         (format!("demo-{slot}"), address)
@@ -65,13 +72,13 @@ pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
     }
 }
 
-/// A cluster and an operator, in the network and with the credentials of a test cluster; all
-/// queries are asked.
+/// A cluster and an operator, in the network and with the credentials of a test cluster. The
+/// cluster has no bucket, so the queries about backup are not asked.
 pub fn inside(tools: &Tools) -> Result<()> {
     let dir = folder("live");
     std::fs::create_dir_all(&dir)?;
     let program = shell::target().join("image/quorate");
-    let questions = questions(|_| true, false)?;
+    let questions = questions(|name| !name.contains("_backup_"), false)?;
     install_crd()?;
     let _cluster = LiveCluster::start(&program, &dir)?;
     let config = format!(

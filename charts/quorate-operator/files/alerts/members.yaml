@@ -26,9 +26,11 @@ groups:
           summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{ $labels.cluster }} are up.
           description: The number of members that are up is {{ $value }}. Writes and linearizable reads fail until a majority is back.
           runbook_url: docs/runbook.md#quorateinsufficientmembers
+      # A standby runs no Raft. The range covers a restart of its pod.
       - alert: QuorateNoLeader
         expr: |
           max by (namespace, cluster) (etcd_server_has_leader{job="quorate-member"}) == 0
+            unless on (namespace, cluster) max_over_time(quorate_backup_standby_lag_seconds{job="quorate-member"}[5m]) > 0
         for: 1m
         labels:
           severity: critical
@@ -248,3 +250,92 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its file descriptors.
           description: Each client connection uses a file descriptor. Check for a client that leaks connections.
           runbook_url: docs/runbook.md#quoratefilesrunout
+  # Only the leader uploads. The lag and the base timestamp are 0 on the other members, and the
+  # interval is 0 if backup is off.
+  - name: quorate-backup
+    rules:
+      - alert: QuorateBackupLagging
+        expr: |
+          max by (namespace, cluster) (
+            quorate_backup_lag_seconds{job="quorate-member"}
+              > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} behind.
+          description: Recent writes are not in the archive, and a restore would lose them. Run `quorate backup status` to see the cause.
+          runbook_url: docs/runbook.md#quoratebackuplagging
+      - alert: QuorateBackupHoldHalfUsed
+        expr: |
+          max by (namespace, cluster) (
+            quorate_backup_held_bytes{job="quorate-member"}
+              > quorate_backup_hold_limit_bytes{job="quorate-member"} / 2
+          )
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: A member of {{ $labels.namespace }}/{{ $labels.cluster }} holds {{ $value | humanize1024 }}B of history that is not archived.
+          description: That is more than half of its limit. At the limit, the member discards that history and the archive gets a gap. Restore access to the bucket.
+          runbook_url: docs/runbook.md#quoratebackupholdhalfused
+      # A new pod can count a gap before its first scrape, and increase() misses that.
+      - alert: QuorateBackupGap
+        expr: |
+          max by (namespace, cluster) (
+            increase(quorate_backup_gaps_total{job="quorate-member"}[1h]) > 0
+              or
+            quorate_backup_gaps_total{job="quorate-member"} > 0
+              and time() - process_start_time_seconds{job="quorate-member"} < 3600
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: The archive of {{ $labels.namespace }}/{{ $labels.cluster }} has a new gap.
+          description: The leader could not continue its timeline and has started another. The time between the two cannot be restored.
+          runbook_url: docs/runbook.md#quoratebackupgap
+      # The range keeps an election from restarting the hour.
+      - alert: QuorateBackupNoBase
+        expr: |
+          max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"}) == 0
+            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
+            and on (namespace, cluster) max_over_time(etcd_server_is_leader{job="quorate-member"}[5m]) == 1
+        for: 1h
+        labels:
+          severity: critical
+        annotations:
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has had no base for one hour.
+          description: The current timeline cannot be restored until the leader has uploaded a base. Run `quorate backup status` to see the cause.
+          runbook_url: docs/runbook.md#quoratebackupnobase
+      - alert: QuorateBackupBaseOld
+        expr: |
+          time() - max by (namespace, cluster) (quorate_backup_base_timestamp_seconds{job="quorate-member"} > 0) > 2 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The latest base of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old.
+          description: A base is due at least once a day. Without a new one, a restore takes longer and expired objects are not deleted.
+          runbook_url: docs/runbook.md#quoratebackupbaseold
+      # Pruning follows each base, so a day can pass between two attempts.
+      - alert: QuorateBackupPruneFailing
+        expr: |
+          sum by (namespace, cluster) (increase(quorate_backup_prune_failures_total{job="quorate-member"}[26h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Expired objects in the archive of {{ $labels.namespace }}/{{ $labels.cluster }} could not be deleted.
+          description: The archive grows and keeps data beyond its retention. Allow the credentials to delete objects, or set the retention to 0.
+          runbook_url: docs/runbook.md#quoratebackupprunefailing
+      # An idle source writes to its archive only every 5 minutes.
+      - alert: QuorateStandbyBehind
+        expr: |
+          max by (namespace, cluster) (quorate_backup_standby_lag_seconds{job="quorate-member"}) > 900
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The standby {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} behind.
+          description: The source cluster has stopped archiving, or the standby cannot read the archive. A promotion could lose the writes since then.
+          runbook_url: docs/runbook.md#quoratestandbybehind

@@ -1,0 +1,275 @@
+# Tests of the backup alerts, and of the other alerts on a standby. Each test lists the alerts that
+# fire at a given time. An empty list means that none fires. `cargo xtask chart` runs them.
+# Time starts at 0, so a timestamp of 1 is the start of the test.
+rule_files: [../members.yaml]
+evaluation_interval: 1m
+tests:
+  - name: a cluster without backup is quiet
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x180'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_held_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_hold_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_gaps_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_prune_failures_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_standby_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[3h]))
+        eval_time: 3h
+        exp_samples: []
+  - name: a healthy backup is quiet on followers and through a leader change
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x59 0x120'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x180'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '4x59 0x120'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0 1x58 0x120'
+      - series: 'quorate_backup_held_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x180'
+      - series: 'quorate_backup_hold_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '2000000000x180'
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x60 1x119'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '5x180'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x61 4x118'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x61 1x118'
+      - series: 'quorate_backup_held_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '67108864x180'
+      - series: 'quorate_backup_hold_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '2000000000x180'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[3h]))
+        eval_time: 3h
+        exp_samples: []
+  - name: a lag of one long interval is normal
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '3600x120'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0+60x60 0+60x59'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 2h
+        exp_samples: []
+  - name: the bucket is down for 20 minutes
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x40'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x40'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '5x40'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0+60x20 3x19'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupLagging", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples: []
+  - name: a follower holds more than half of its limit
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_held_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x60'
+      - series: 'quorate_backup_hold_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1000x60'
+      - series: 'quorate_backup_held_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '400x9 600x50'
+      - series: 'quorate_backup_hold_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '1000x60'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupHoldHalfUsed", cluster="orders"}', value: 1}
+  - name: a gap is reported for one hour
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_gaps_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x99 1x100'
+      - series: 'process_start_time_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x200'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 99m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 101m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupGap", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 161m
+        exp_samples: []
+  - name: a new pod counts a gap before its first scrape
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_gaps_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '_x100 1x100'
+      - series: 'process_start_time_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '_x100 5990x100'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 101m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupGap", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 161m
+        exp_samples: []
+  - name: there is no base an hour after backup was enabled, despite an election
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x49 0x70'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x29 5x90'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x120'
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x51 1x68'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x29 5x90'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x99 6000x20'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 89m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 91m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupNoBase", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 101m
+        exp_samples: []
+  - name: a follower reports no base while the leader is not scraped
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x120'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '5x120'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x120'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 2h
+        exp_samples: []
+  - name: the latest base is two days old, and a cluster without backup stays quiet
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x2999 180000x10'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x3010'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="cache", pod="cache-0"}'
+        values: '0x3010'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 48h30m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 49h30m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupBaseOld", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 50h5m
+        exp_samples: []
+  - name: a pruning failure is reported until the next attempt is due
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_prune_failures_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x9 1x1600'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupPruneFailing", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 24h
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupPruneFailing", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 26h30m
+        exp_samples: []
+  - name: a standby of an idle source is quiet, also when its pod restarts
+    interval: 1m
+    input_series:
+      - series: 'up{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x120'
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x120'
+      - series: 'etcd_server_is_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x120'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x120'
+      - series: 'quorate_backup_base_timestamp_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x120'
+      - series: 'quorate_backup_standby_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '300x29 0x2 300x87'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 2h
+        exp_samples: []
+  - name: a standby falls behind
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x60'
+      - series: 'quorate_backup_standby_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '60+60x60'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 24m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 26m
+        exp_samples:
+          - {labels: '{alertname="QuorateStandbyBehind", cluster="orders"}', value: 1}
+  - name: a promoted standby has no leader
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x30'
+      - series: 'quorate_backup_standby_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x9 0x20'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="QuorateNoLeader", cluster="orders"}', value: 1}
