@@ -3,6 +3,7 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { Refusal, call, token } from "./api";
+import { BackupPage } from "./archive";
 import { clusterName, healthOf, loadCluster } from "./cluster";
 import { Keys } from "./keys";
 import { Leases, Locks } from "./leases";
@@ -22,12 +23,14 @@ const PAGES = {
   members: "Members",
   users: "Users",
   slow: "Slow log",
+  backup: "Backup",
 };
+const ROOT_PAGES = ["slow", "backup"];
 const THEME = "quorate-theme";
 const PERMISSION_DENIED = 7;
 
 const SHORTCUTS = [
-  ["1 to 7", "Go to a page"],
+  ["1 to 8", "Go to a page"],
   ["t", "Focus the key tree, then use the arrow keys, Page Up, Page Down, Home, End and Enter"],
   ["/", "Search"],
   ["m", "View keys at an earlier time"],
@@ -107,7 +110,9 @@ function App() {
   const needsLogin =
     isLoggedOut ||
     (error instanceof Refusal && (error.needsLogin || error.code === PERMISSION_DENIED));
-  const pages = Object.entries(PAGES).filter(([name]) => name !== "slow" || rights?.is_root);
+  const pages = Object.entries(PAGES).filter(
+    ([name]) => rights?.is_root || !ROOT_PAGES.includes(name),
+  );
   return (
     <>
       <header>
@@ -164,6 +169,7 @@ function App() {
             {page === "members" && <Members {...polled} />}
             {page === "users" && <Users reloadRights={reload} />}
             {page === "slow" && <Slow />}
+            {page === "backup" && <BackupPage status={cluster?.status} />}
           </RightsContext.Provider>
         ) : (
           error &&

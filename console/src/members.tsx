@@ -15,13 +15,14 @@ import {
 } from "./cluster";
 import { type Int, count, duration, int, size, time } from "./format";
 import { type Loaded, useLoad, useTicks } from "./live";
-import { Badge, KeyLink, Problem, Table, useQuestion } from "./parts";
+import { Badge, Fact, KeyLink, Problem, Table, useQuestion } from "./parts";
 import { useRights } from "./rights";
 import { Copy } from "./save";
 
 /** The subject of each condition, and what True and False mean for it. */
 const CONDITIONS: Record<string, [subject: string, ifTrue: string, ifFalse: string]> = {
   Available: ["Service", "available", "unavailable"],
+  BackupReady: ["Backup", "ready", "not ready"],
   QuorumHealthy: ["Quorum", "healthy", "unhealthy"],
   Ready: ["Members", "ready", "not ready"],
   Reconciling: ["Changes", "in progress", "idle"],
@@ -50,26 +51,6 @@ function Urls({ of, what }: { of: string[]; what: string }) {
         </li>
       ))}
     </ul>
-  );
-}
-
-function Fact(props: { name: string; children: string; used?: number; of?: number | null }) {
-  return (
-    <div>
-      <dt>{props.name}</dt>
-      <dd>
-        {props.children}
-        {!!props.of && (
-          <meter
-            aria-label={`${props.name} in use`}
-            max={props.of}
-            high={props.of * 0.8}
-            optimum={0}
-            value={props.used}
-          />
-        )}
-      </dd>
-    </div>
   );
 }
 

@@ -1,5 +1,6 @@
 // The first page: health, members, live charts and recent changes.
 
+import { BackupSummary } from "./archive";
 import { Chart } from "./chart";
 import {
   type Cluster,
@@ -14,6 +15,7 @@ import { count, size } from "./format";
 import { useLoad, useTicks } from "./live";
 import { Badge } from "./parts";
 import { RecentChanges } from "./recent";
+import { useRights } from "./rights";
 import { SAMPLE_MS, record, recorded } from "./samples";
 
 const rate = (value: number) => (value > 0 && value < 9.95 ? value.toFixed(1) : count(value));
@@ -129,6 +131,7 @@ function MemberList({ cluster }: { cluster: Cluster }) {
 
 export function Overview({ cluster, health }: { cluster: Cluster; health: Health }) {
   const { status } = cluster;
+  const { is_root } = useRights();
   return (
     <div class="page overview">
       <section class={`card health is-${health.tone}`} aria-label="Health">
@@ -150,6 +153,7 @@ export function Overview({ cluster, health }: { cluster: Cluster; health: Health
             </div>
           ))}
         </dl>
+        {is_root && <BackupSummary />}
       </section>
       <MemberList cluster={cluster} />
       <Charts status={status} />

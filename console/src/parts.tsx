@@ -75,6 +75,26 @@ export function Table<Row>(props: {
   );
 }
 
+export function Fact(props: { name: string; used?: number; of?: number | null } & Children) {
+  return (
+    <div>
+      <dt>{props.name}</dt>
+      <dd>
+        {props.children}
+        {!!props.of && (
+          <meter
+            aria-label={`${props.name} in use`}
+            max={props.of}
+            high={props.of * 0.8}
+            optimum={0}
+            value={props.used}
+          />
+        )}
+      </dd>
+    </div>
+  );
+}
+
 export function Field(props: {
   label: string;
   name: string;

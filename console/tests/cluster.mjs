@@ -177,6 +177,22 @@ export async function up(port, first = {}) {
   return { members, configure, pidOf };
 }
 
+/** One member that backs up to a directory, whose parent must exist. */
+export async function withArchive(port, directory) {
+  const [client, peer] = [port, port + 1].map((it) => `http://127.0.0.1:${it}`);
+  const child = start([
+    ...`node --name=solo --listen-client-urls=${client} --advertise-client-urls=${client} --listen-peer-urls=${peer}
+    --initial-advertise-peer-urls=${peer} --initial-cluster=solo=${peer} --backup-interval=1s`.split(
+      /\s+/,
+    ),
+    `--data-dir=${mkdtempSync(join(scratch, "solo-"))}`,
+    `--backup-url=file://${directory}`,
+  ]);
+  const store = new Store(port);
+  await until("a member with an archive", () => store.put("first", "1"));
+  return { store, stop: () => (child.kill(), once(child, "exit")) };
+}
+
 /** Three members that want a certificate, with auth on; returns what a browser shows as `ada`. */
 export async function withCertificates(port) {
   const run = (command, line) =>

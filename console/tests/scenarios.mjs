@@ -5,10 +5,11 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
+import { dirname, join } from "node:path";
 import { LOOKS, linkTo } from "./browser.mjs";
-import { base64, program, underLoad, until } from "./cluster.mjs";
+import { base64, program, scratch, underLoad, until, withArchive } from "./cluster.mjs";
 import { pod } from "./kubernetes.mjs";
 
 const numbered = (prefix, count) =>
@@ -820,6 +821,35 @@ export const withoutUsers = {
     assert.equal((await leader.status()).role, "follower");
   },
 
+  async "the backup page shows the restorable window, and its command restores"({ reader, store }) {
+    await reader.open("backup");
+    await reader.see("Continuous backup is off");
+    const cwd = mkdtempSync(join(scratch, "backup-"));
+    const directory = join(cwd, "it's<b>archive");
+    const solo = await withArchive(Number(new URL(store.origin).port) + 200, directory);
+    try {
+      const revision = await solo.store.put("last", "2");
+      await solo.store.call("backup/wait");
+      await reader.page.goto("about:blank");
+      reader.origin = solo.store.origin;
+      await reader.open("overview");
+      const summary = reader.role("region", "Backup");
+      await summary.getByText(/Restorable from .+ to /).waitFor();
+      await reader.audit();
+      await summary.getByRole("link").click();
+      await reader.see(`file://${directory}`);
+      await reader.page
+        .locator("dt:text('Restorable to') + dd", { hasText: `revision ${revision}` })
+        .waitFor();
+      const command = await reader.role("group", "Restore command").textContent();
+      const env = { PATH: `${dirname(program)}:${process.env.PATH}` };
+      execFileSync("sh", ["-c", command], { cwd, env, stdio: "pipe" });
+      await reader.audit();
+    } finally {
+      await solo.stop();
+    }
+  },
+
   async "a value has colors and can be copied, and a time has its zone"({ another, store }) {
     const reader = await another(store.origin, {
       timezoneId: "Asia/Kolkata",
@@ -910,6 +940,9 @@ export const withUsers = {
     await reader.follow("Members");
     await reader.see("used of");
     await reader.isNotOffered("Download a backup", "Make leader");
+    assert.equal(await reader.role("link", "Backup").count(), 0);
+    await reader.open("backup");
+    await reader.see("Only users with the root role");
   },
 
   async "a certificate is a login"({ another, certificate }) {
