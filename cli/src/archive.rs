@@ -72,7 +72,7 @@ impl AccessArgs {
             true => url.to_owned(),
             false => {
                 let path = Path::new(url).canonicalize();
-                let path = path.map_err(|error| Failure::usage(format!("{url}: {error}")))?;
+                let path = path.map_err(|error| Failure::usage(format!("cannot open the archive {url}: {error}. Give a directory, or a URL such as s3://BUCKET/PATH.")))?;
                 format!("file://{}", path.display())
             }
         };
@@ -110,6 +110,16 @@ pub struct ArchiveArgs {
 }
 
 impl ArchiveArgs {
+    /// Returns whether `--archive` names an archive, and not one of its kept snapshots.
+    pub fn has_many_points(&self) -> bool {
+        let parent = |url: &String| {
+            Path::new(url)
+                .parent()
+                .is_some_and(|it| it.ends_with("kept"))
+        };
+        self.archive.as_ref().is_some_and(|url| !parent(url))
+    }
+
     /// Restores the archive and returns its keys in `interval`, or `None` without `--archive`.
     pub async fn scan(
         &self,

@@ -43,7 +43,7 @@ pub struct DiffArgs {
 
 /// Options of `revert`.
 #[derive(Args, Debug)]
-#[command(mut_arg("archive", |it| it.requires("to")), after_help = "\
+#[command(group = clap::ArgGroup::new("past").args(["to", "archive"]).multiple(true), after_help = "\
 Examples:
   quorate revert app/config                undo the last change
   quorate revert app/config --to 42
@@ -58,7 +58,7 @@ pub struct RevertArgs {
     #[arg(value_name = "KEY")]
     key: OsString,
     /// Revert all keys with the prefix KEY. Keys that were created later are deleted.
-    #[arg(long, requires = "to")]
+    #[arg(long, requires = "past")]
     prefix: bool,
     /// A revision, an age (10m, 2h) or an RFC 3339 time [default: before the last change].
     #[arg(long, value_name = "WHEN")]
@@ -119,9 +119,16 @@ pub async fn diff(args: DiffArgs, common: &Common) -> Result<(), Failure> {
 pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
     let (printer, client) = (Printer::new(common, Format::Simple), Client::new(common)?);
     let interval = interval(&args.key, args.prefix)?;
+    if args.to.is_none() && args.archive.has_many_points() {
+        return Err(Failure::usage(
+            "--archive needs --to, the time or revision to revert to.",
+        ));
+    }
     let (then, now) = match args.archive.scan(&interval, args.to).await? {
         Some(then) => (then, Scan::new(&client, &interval, 0).await?),
-        None => states(&client, &interval, args.to, None).await?,
+        None => states(&client, &interval, args.to, None)
+            .await
+            .map_err(suggest_archive)?,
     };
     let (revision, mut all) = (then.revision, Vec::new());
     changes::compare(now, then, |change| {
@@ -146,4 +153,11 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
         counted(all.len(), "key")
     );
     Ok(())
+}
+
+fn suggest_archive(failure: Failure) -> Failure {
+    match failure.to_string().contains("compacted") {
+        true => failure.and("If the cluster has a continuous backup, add --archive URL."),
+        false => failure,
+    }
 }

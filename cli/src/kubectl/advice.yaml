@@ -101,7 +101,7 @@
       remedies:
         - *memory
         - when: None of them has any data left
-          text: Restore the volumes. If they are lost, recreate the cluster from a snapshot (docs/backup.md).
+          text: Restore the volumes. If they are lost, restore the cluster from a backup (docs/restore.md).
         - when: as soon as its pod runs
           text: Find out why the pod is not running. Do not delete its volume.
           commands: ["kubectl describe pod {pod} {-n}"]

@@ -186,7 +186,7 @@ pub async fn recover(cluster: &Cluster, recovery: &Recovery) -> Result<(), Failu
         .filter(|(it, _)| recovery.from.as_ref().is_none_or(|pod| *pod == it.pod));
     let Some(&(survivor, kept)) = eligible.max_by_key(|(_, held)| end(held)) else {
         return Err(Failure::refused(
-            "no selected member responds with its data. Bring one back, or restore a snapshot (docs/backup.md).",
+            "no selected member responds with its data. Bring one back, or restore a backup (docs/restore.md).",
         ));
     };
     let pod = &survivor.pod;

@@ -94,8 +94,8 @@ fn decrypt<'a>(
     let why = match (id, keys.writing(), keys.find(id)) {
         (0, None, _) => return Ok(body),
         // Otherwise anyone who can write to the bucket could replace an encrypted archive.
-        (0, Some(_), _) => "is not encrypted. To read it anyway, give no keys".to_owned(),
-        (_, None, _) => format!("is encrypted with key {id:016x}. Give the key file"),
+        (0, Some(_), _) => "is not encrypted. To read it anyway, remove --backup-key-file or the field `encryption`".to_owned(),
+        (_, None, _) => format!("is encrypted with key {id:016x}. Give the key file with --backup-key-file, or its Secret in the field `encryption`"),
         (_, Some(_), None) => format!(
             "is encrypted with key {id:016x}, but the key file has only {}. Add that key to the \
              file",

@@ -138,8 +138,11 @@ pub(crate) fn restorable<'a>(
 /// Plans a restore from one base, with the logs up to the first that reaches the target.
 pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
     let mut logs = catalog::route(base.at.position, &timeline.logs);
+    logs.retain(|log| log.to.position != base.at.position || log.to.unix_ms > base.at.unix_ms);
     let last = logs.iter().position(|log| target.is_reached_at(log.to));
-    logs.truncate(match target.is_reached_at(base.at) {
+    // A base's time is later than its snapshot, so writes from before that time can follow it.
+    let is_time = matches!(target, Target::Time(_));
+    logs.truncate(match target.is_reached_at(base.at) && !is_time {
         true => 0,
         false => last.map_or(logs.len(), |last| last + 1),
     });

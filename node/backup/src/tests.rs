@@ -19,40 +19,68 @@ fn keys(numbers: &[u8]) -> Keys {
 /// The state at an index, whose revision is the index too, and whose time is that many seconds.
 fn point(index: u64) -> Point {
     Point {
-        position: Position { index, digest: index * 31 },
+        position: Position {
+            index,
+            digest: index * 31,
+        },
         revision: index,
         unix_ms: index * 1000,
     }
 }
 
 fn log(from: u64, to: u64) -> Log {
-    Log { from: point(from).position, to: point(to), bytes: 1 }
+    Log {
+        from: point(from).position,
+        to: point(to),
+        bytes: 1,
+    }
 }
 
 fn base(index: u64) -> Base {
-    Base { at: point(index), bytes: 1, key: 0, id: index }
+    Base {
+        at: point(index),
+        bytes: 1,
+        key: 0,
+        id: index,
+    }
 }
 
 fn name(started_s: u64, cluster: u128) -> TimelineName {
-    TimelineName { started_s, cluster, epoch: 1, random: 7, is_encrypted: false }
+    TimelineName {
+        started_s,
+        cluster,
+        epoch: 1,
+        random: 7,
+        is_encrypted: false,
+    }
 }
 
 fn timeline(name: TimelineName, bases: &[u64], logs: &[(u64, u64)], written_ms: u64) -> Timeline {
     let folder = name.to_string();
     let bases = bases.iter().map(|it| base(*it).name(&folder));
     let names = bases.chain(logs.iter().map(|(from, to)| log(*from, *to).name(&folder)));
-    let object = |(number, name)| Object { name, bytes: 1, modified_ms: written_ms + number };
+    let object = |(number, name)| Object {
+        name,
+        bytes: 1,
+        modified_ms: written_ms + number,
+    };
     Timeline::of(name, &Vec::from_iter((0..).zip(names).map(object)))
 }
 
 fn directory(dir: &tempfile::TempDir) -> Archive {
-    let location = Location::new(&format!("file://{}/a", dir.path().display()), Access::default());
+    let location = Location::new(
+        &format!("file://{}/a", dir.path().display()),
+        Access::default(),
+    );
     location.unwrap().opener()().unwrap()
 }
 
 /// Returns the index of the base and the ends of the logs that a restore reads, or the error.
 fn planned(timelines: &[Timeline], target: Target) -> String {
-    let catalog = Catalog { timelines: timelines.to_vec(), ..Catalog::default() };
+    let catalog = Catalog {
+        timelines: timelines.to_vec(),
+        ..Catalog::default()
+    };
     let (archive, timeline) = (directory(&tempfile::tempdir().unwrap()), None);
     match plan::plan(&archive, &catalog, &Selector { target, timeline }) {
         Ok(plan) => {
@@ -67,13 +95,22 @@ fn planned(timelines: &[Timeline], target: Target) -> String {
 fn every_name_has_one_spelling() {
     let (timeline, log, base) = (name(1_800_000_000, 0xab), log(1, 2), base(3));
     let folder = timeline.to_string();
-    assert_eq!(folder, "20270115T080000Z-000000000000000000000000000000ab-1-00000007-plain");
+    assert_eq!(
+        folder,
+        "20270115T080000Z-000000000000000000000000000000ab-1-00000007-plain"
+    );
     assert_eq!(TimelineName::parse(&folder), Some(timeline));
     assert_eq!(Log::parse(&folder, &log.name(&folder)), Some(log));
     assert_eq!(Base::parse(&folder, &base.name(&folder)), Some(base));
     assert_eq!(TimelineName::parse(&folder.replace("ab", "AB")), None);
-    assert_eq!(Log::parse(&folder, &format!("{} copy", log.name(&folder))), None);
-    assert_eq!(Log::parse(&folder, &log.name(&folder).replace("-2-", "-02-")), None);
+    assert_eq!(
+        Log::parse(&folder, &format!("{} copy", log.name(&folder))),
+        None
+    );
+    assert_eq!(
+        Log::parse(&folder, &log.name(&folder).replace("-2-", "-02-")),
+        None
+    );
     assert_eq!(Log::parse(&folder, &self::log(2, 1).name(&folder)), None);
     for invalid in ["", "..", "a/b", "-a", "é", &"a".repeat(101)] {
         assert!(check_kept_name(invalid).is_err(), "{invalid}");
@@ -84,13 +121,24 @@ fn every_name_has_one_spelling() {
 fn any_change_to_an_object_or_its_name_is_damage() {
     for keys in [Keys::default(), keys(&[1])] {
         let object = envelope::seal("name", b"some content", &keys, [9; 32]);
-        assert_eq!(envelope::open("name", object.clone(), &keys).unwrap(), b"some content");
-        let is_damaged = |name, bytes| matches!(envelope::open(name, bytes, &keys), Err(Rejected::Damaged(_)));
+        assert_eq!(
+            envelope::open("name", object.clone(), &keys).unwrap(),
+            b"some content"
+        );
+        let is_damaged = |name, bytes| {
+            matches!(
+                envelope::open(name, bytes, &keys),
+                Err(Rejected::Damaged(_))
+            )
+        };
         assert!(is_damaged("other", object.clone()));
         for at in 0..object.len() {
             let mut flipped = object.clone();
             flipped[at] ^= 1;
-            assert!(is_damaged("name", flipped) && is_damaged("name", object[..at].to_vec()), "{at}");
+            assert!(
+                is_damaged("name", flipped) && is_damaged("name", object[..at].to_vec()),
+                "{at}"
+            );
         }
         let shows_content = object.windows(7).any(|it| it == b"content");
         assert_eq!(shows_content, keys.writing_id() == 0);
@@ -110,7 +158,10 @@ fn the_first_key_encrypts_and_every_key_decrypts() {
 #[test]
 fn a_key_file_is_read_however_it_was_saved() {
     let base64 = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=";
-    let text = format!("\u{feff}# current\r\n\r\n  \"{base64}\"  # since May\r\n{:064X}", 0xab);
+    let text = format!(
+        "\u{feff}# current\r\n\r\n  \"{base64}\"  # since May\r\n{:064X}",
+        0xab
+    );
     let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
     for file in [text.as_bytes(), &utf16] {
         assert_eq!(Keys::parse(file).unwrap().ids(), keys(&[1, 0xab]).ids());
@@ -122,7 +173,12 @@ fn a_key_file_is_read_however_it_was_saved() {
 
 #[test]
 fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
-    let timeline = timeline(name(1, 1), &[], &[(1, 3), (3, 5), (3, 4), (4, 7), (5, 6), (8, 9)], 0);
+    let timeline = timeline(
+        name(1, 1),
+        &[],
+        &[(1, 3), (3, 5), (3, 4), (4, 7), (5, 6), (8, 9)],
+        0,
+    );
     let route = |start| catalog::route(point(start).position, &timeline.logs);
     assert_eq!(route(2), [log(1, 3), log(3, 4), log(4, 7)]);
     assert_eq!(route(5), [log(3, 5), log(4, 7)]);
@@ -144,10 +200,16 @@ fn a_restore_never_guesses() {
     let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)], 0)];
     assert!(planned(&holed, Target::End).contains("breaks off at"));
     let first = timeline(name(1, 1), &[1], &[(1, 5)], 0);
-    let after_gap = [first.clone(), timeline(name(2, 1), &[8], &[(8, 9)], HOUR_MS)];
+    let after_gap = [
+        first.clone(),
+        timeline(name(2, 1), &[8], &[(8, 9)], HOUR_MS),
+    ];
     assert_eq!(planned(&after_gap, Target::End), "8 [9]");
     assert!(planned(&after_gap, Target::Revision(6)).contains("is in a gap"));
-    let created_again = [first.clone(), timeline(name(2, 1), &[1], &[(1, 3)], HOUR_MS)];
+    let created_again = [
+        first.clone(),
+        timeline(name(2, 1), &[1], &[(1, 3)], HOUR_MS),
+    ];
     assert!(planned(&created_again, Target::End).contains("has a higher revision"));
     assert!(planned(&created_again, Target::Revision(2)).contains("is in both"));
     assert_eq!(planned(&created_again, Target::Revision(4)), "1 [5]");
@@ -179,7 +241,8 @@ fn retention_keeps_the_base_before_the_window_and_whatever_is_not_its_own() {
     for (name, hour, _) in &objects {
         archive.put(name, "x".into()).unwrap();
         let file = std::fs::File::open(path(name)).unwrap();
-        file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS))
+            .unwrap();
     }
     let deleted = prune::expire(&archive, name(2, 1), 10 * HOUR_MS, &mut |_, _| Ok(()));
     assert_eq!(deleted.unwrap(), 5);

@@ -250,6 +250,7 @@ impl Default for Metrics {
         let server = ServerMetrics::new(&registry);
         let tls = TlsMetrics::new(&registry);
         let backup = BackupMetrics::new(&registry);
+        backup.create_series();
         let process = process::ProcessMetrics::new(&registry);
         gauge_vec(
             &registry,

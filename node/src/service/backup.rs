@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// How often a waiting call checks the archive's end.
 const WAIT_POLL: Duration = Duration::from_millis(50);
-/// After how many of those checks it makes the member upload or list again.
+/// After how many of those checks it makes the member upload again.
 const POLLS_PER_HURRY: u32 = 20;
 
 impl Call<'_> {
@@ -35,7 +35,7 @@ impl Call<'_> {
     pub async fn await_backup(self) -> Result<(String, Report), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let (service, archiver) = (&self.client.service, self.client.service.archiver()?);
-        // A new entry makes the leader upload a log even if no key has changed.
+        // Only a log that is uploaded after the call can reach a new entry.
         propose(self.client, Op::Noop).await?;
         let log = self.client.fresh_reader(Request::Maintenance).await?.log();
         let index = log.snapshotter().newest_mark().applied.index.0;

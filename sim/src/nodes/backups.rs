@@ -95,6 +95,9 @@ impl Backups {
             (program.config.backup, program.store) =
                 (Some(settings.clone()), Some(Store { archive, tuning }));
         }
+        if options.seed % 2 == 1 {
+            world.spawn(hurry);
+        }
         let actors: [fn(&Self, &World, &mut Tape); 3] = [Self::outages, Self::audit, Self::follow];
         for actor in actors {
             let backups = Arc::clone(&backups);
@@ -294,6 +297,16 @@ impl Backups {
         copies
             .iter()
             .try_for_each(|copy| check_restores(world, copy, tape))
+    }
+}
+
+/// Waits for the backup on random members, which makes followers upload too.
+fn hurry(world: &World, tape: &mut Tape) {
+    while world.pause(tape, 8000) {
+        let machine = world.any_machine(tape);
+        machine.ask(
+            |client| async move { client.call(Terms::default()).await_backup().await.is_ok() },
+        );
     }
 }
 

@@ -36,13 +36,19 @@ impl Archive {
             "s3://{bucket}/bench --backup-endpoint={endpoint} \
              --backup-credentials={dir}/credentials --backup-key-file={dir}/keys"
         );
-        Ok(Self { _server: server, args })
+        Ok(Self {
+            _server: server,
+            args,
+        })
     }
 
     /// Starts a cluster that backs up to it, with the default interval.
     fn cluster(&self, stage: &Stage) -> Result<Cluster> {
         let cluster = stage.start_with(QUORATE, &format!("--backup-url={}", self.args))?;
-        quorate(stage, &format!("backup wait --endpoints={}", cluster.endpoints()))?;
+        quorate(
+            stage,
+            &format!("backup wait --endpoints={}", cluster.endpoints()),
+        )?;
         Ok(cluster)
     }
 }
@@ -50,7 +56,9 @@ impl Archive {
 fn quorate(stage: &Stage, line: &str) -> Result<Value> {
     let args = Vec::from_iter(line.split(' ').chain(["--output=json"]));
     let printed = shell::output(&program(stage), &args)?;
-    Ok(serde_json::from_str(printed.lines().next().context("no output")?)?)
+    Ok(serde_json::from_str(
+        printed.lines().next().context("no output")?,
+    )?)
 }
 
 fn median(mut figures: Vec<f64>) -> f64 {
@@ -61,9 +69,18 @@ fn median(mut figures: Vec<f64>) -> f64 {
 /// Returns the CPU per put and the leader's peak memory, with or without backup.
 fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2]> {
     let cluster = archive.map_or_else(|| stage.start(QUORATE), |it| it.cluster(stage))?;
-    let load = stage.load(&cluster, &format!("--keys=100000 --rate={rate} --for=15s put"))?;
-    let status = quorate(stage, &format!("backup status --endpoints={}", cluster.endpoints()));
-    ensure!(status.is_ok() == archive.is_some(), "the backup status is {status:?}");
+    let load = stage.load(
+        &cluster,
+        &format!("--keys=100000 --rate={rate} --for=15s put"),
+    )?;
+    let status = quorate(
+        stage,
+        &format!("backup status --endpoints={}", cluster.endpoints()),
+    );
+    ensure!(
+        status.is_ok() == archive.is_some(),
+        "the backup status is {status:?}"
+    );
     let peaks = (0..3).map(|slot| cluster.peak_resident_bytes(slot));
     let peak = peaks.collect::<Result<Vec<u64>>>()?.into_iter().max();
     Ok([load.cpu_us, peak.unwrap_or(0) as f64 / MIB])
@@ -71,20 +88,28 @@ fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2
 
 /// Both sides get the same rate, because the CPU per put depends on the size of the batches.
 fn cost(stage: &Stage) -> Result<Vec<String>> {
-    let rate = stage.load(&stage.start(QUORATE)?, "--keys=100000 --for=5s put")?.per_second() * 0.75;
+    let rate = stage
+        .load(&stage.start(QUORATE)?, "--keys=100000 --for=5s put")?
+        .per_second()
+        * 0.75;
     let (mut off, mut on) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         off.push(sample(stage, None, rate)?);
         on.push(sample(stage, Some(&Archive::start(stage)?), rate)?);
     }
-    let [off, on] = [off, on].map(|all| [0, 1].map(|at| median(all.iter().map(|it| it[at]).collect())));
+    let [off, on] =
+        [off, on].map(|all| [0, 1].map(|at| median(all.iter().map(|it| it[at]).collect())));
     println!(
         "  at {rate:.0} puts/s: {:.1} us of CPU per put with backup and {:.1} without; the largest \
          member peaks at {:.0} MiB and {:.0} MiB",
         on[0], off[0], on[1], off[1]
     );
     let cpu = above("the ratio of CPU per put", on[0] / off[0], 1.1);
-    Ok(Vec::from_iter(cpu.into_iter().chain(above("added MiB", on[1] - off[1], 64.0))))
+    Ok(Vec::from_iter(cpu.into_iter().chain(above(
+        "added MiB",
+        on[1] - off[1],
+        64.0,
+    ))))
 }
 
 fn loss(stage: &Stage) -> Result<Vec<String>> {
@@ -93,7 +118,10 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
     let mut cluster = archive.cluster(stage)?;
     // It ends just before the third upload, which is the worst moment.
     let (time, endpoints) = (Duration::from_millis(14_500), cluster.endpoints());
-    stage.load(&cluster, &format!("--keys=1000 --rate={RATE} --for={time:?} put"))?;
+    stage.load(
+        &cluster,
+        &format!("--keys=1000 --rate={RATE} --for={time:?} put"),
+    )?;
     let last = quorate(stage, &format!("put last x --endpoints={endpoints}"))?;
     (0..3).for_each(|slot| cluster.kill(slot));
     let restored = quorate(stage, &format!("backup verify {}", archive.args))?;
@@ -107,30 +135,54 @@ fn loss(stage: &Stage) -> Result<Vec<String>> {
 fn restore_times(stage: &Stage, keys: u32) -> Result<[f64; 2]> {
     let archive = Archive::start(stage)?;
     let cluster = archive.cluster(stage)?;
-    stage.load(&cluster, &format!("--clients=4 --keys={keys} --value-bytes=8192 fill"))?;
-    let (file, dir) = (stage.dir.join("snapshot").display().to_string(), stage.dir.join("restored"));
+    stage.load(
+        &cluster,
+        &format!("--clients=4 --keys={keys} --value-bytes=8192 fill"),
+    )?;
+    let (file, dir) = (
+        stage.dir.join("snapshot").display().to_string(),
+        stage.dir.join("restored"),
+    );
     for command in ["backup wait".to_owned(), format!("snapshot save {file}")] {
-        quorate(stage, &format!("{command} --endpoints={}", cluster.endpoints()))?;
+        quorate(
+            stage,
+            &format!("{command} --endpoints={}", cluster.endpoints()),
+        )?;
     }
     drop(cluster);
     let (mut seconds, mut hashes) = ([Vec::new(), Vec::new()], Vec::new());
-    for (at, source) in [&archive.args, &file].into_iter().enumerate().cycle().take(6) {
+    for (at, source) in [&archive.args, &file]
+        .into_iter()
+        .enumerate()
+        .cycle()
+        .take(6)
+    {
         let line = format!("snapshot restore {source} --data-dir={}", dir.display());
         let (summary, took) = timed(|| quorate(stage, &line))?;
         std::fs::remove_dir_all(&dir)?;
         seconds[at].push(took);
         hashes.push(summary["hash"].clone());
     }
-    ensure!(hashes.iter().all(|it| *it == hashes[0]), "the hashes differ: {hashes:?}");
+    ensure!(
+        hashes.iter().all(|it| *it == hashes[0]),
+        "the hashes differ: {hashes:?}"
+    );
     Ok(seconds.map(median))
 }
 
 fn restore(stage: &Stage) -> Result<Vec<String>> {
-    let ([small, _], [large, file]) = (restore_times(stage, 13_100)?, restore_times(stage, 131_000)?);
+    let ([small, _], [large, file]) = (
+        restore_times(stage, 13_100)?,
+        restore_times(stage, 131_000)?,
+    );
     println!(
         "  0.1 GiB takes {small:.2} s and 1 GiB takes {large:.2} s; 1 GiB from a snapshot file \
          takes {file:.2} s"
     );
     let to_file = above("the ratio to a snapshot file", large / file, 2.0);
-    Ok(Vec::from_iter(to_file.into_iter().chain(above("the ratio to a tenth", large / small, 12.0))))
+    Ok(Vec::from_iter(to_file.into_iter().chain(above(
+        "the ratio to a tenth",
+        large / small,
+        12.0,
+    ))))
 }

@@ -150,7 +150,10 @@ impl Server {
             };
             let bucket = format!("{filer}/buckets/{BUCKET}/");
             drop(agent.post(&bucket).send_empty());
-            Ok(is_up(bucket) && is_up(format!("{plain}/status")))
+            // The first object that is too large for the metadata store waits for a volume.
+            let stored = agent.put(format!("{bucket}.ready")).send(&[0; 4096]);
+            let has_volume = stored.is_ok_and(|it| it.status().is_success());
+            Ok(has_volume && is_up(format!("{plain}/status")))
         })?;
         Ok(server)
     }

@@ -13,11 +13,22 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The arguments for each archive, and the hash that its source reported at the end.
-const ARCHIVES: [(&str, u32); 2] = [("plain", 1_896_971_465), ("encrypted --backup-key-file=keys", 262_422_896)];
+const ARCHIVES: [(&str, u32); 2] = [
+    ("plain", 1_896_971_465),
+    ("encrypted --backup-key-file=keys", 262_422_896),
+];
 
 fn unpack() -> Shell {
-    let (sh, fixture) = (Shell::new(), shell::root().join("node/fixtures/archive-1.tar.gz"));
-    let args = ["-xzf", &fixture.to_string_lossy(), "-C", &sh.dir.path().to_string_lossy()];
+    let (sh, fixture) = (
+        Shell::new(),
+        shell::root().join("node/fixtures/archive-1.tar.gz"),
+    );
+    let args = [
+        "-xzf",
+        &fixture.to_string_lossy(),
+        "-C",
+        &sh.dir.path().to_string_lossy(),
+    ];
     shell::output("tar", &args).expect("the fixture unpacks");
     sh.write("keys", &format!("{:064x}", 1));
     sh
@@ -36,19 +47,35 @@ fn files(dir: PathBuf) -> Vec<PathBuf> {
 #[test]
 fn an_archive_of_format_1_restores_every_revision_and_time() {
     let sh = unpack();
-    let states = ["", "a=one", "a=one b=two", "a=one b=two c=three", "b=two c=three", "b=four c=three"];
+    let states = [
+        "",
+        "a=one",
+        "a=one b=two",
+        "a=one b=two c=three",
+        "b=two c=three",
+        "b=four c=three",
+    ];
     for (number, (archive, hash)) in ARCHIVES.into_iter().enumerate() {
         for (revision, state) in (1..).zip(states) {
-            assert_eq!(sh.pairs(&format!("--archive {archive} --at {revision}")), state);
+            assert_eq!(
+                sh.pairs(&format!("--archive {archive} --at {revision}")),
+                state
+            );
         }
         let span = &sh.json(&format!("backup list {archive}"))["timelines"][0]["restorable"][0];
         for (end, state) in [("from", states[0]), ("to", states[5])] {
             let time = span[end]["time"].as_str().unwrap();
             assert_eq!(sh.pairs(&format!("--archive {archive} --at {time}")), state);
         }
-        assert_eq!(sh.json(&format!("backup verify --deep {archive}"))["hash"], hash);
-        let restored = sh.json(&format!("snapshot restore {archive} --data-dir new{number}"));
-        let expected = serde_json::json!({"revision": 6, "hash": hash, "keys": 2, "leases": 1, "users": 1});
+        assert_eq!(
+            sh.json(&format!("backup verify --deep {archive}"))["hash"],
+            hash
+        );
+        let restored = sh.json(&format!(
+            "snapshot restore {archive} --data-dir new{number}"
+        ));
+        let expected =
+            serde_json::json!({"revision": 6, "hash": hash, "keys": 2, "leases": 1, "users": 1});
         assert_eq!(restored, expected);
     }
     assert_eq!(sh.pairs("--archive plain/kept/early"), states[3]);
@@ -64,10 +91,15 @@ fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
         !path.contains("/kept/") && !path.contains("/log/0000000000000004-")
     };
     let objects = Vec::from_iter(files(sh.path("encrypted")).into_iter().filter(is_needed));
-    let last_log = objects.iter().rfind(|it| it.to_string_lossy().contains("/log/"));
+    let last_log = objects
+        .iter()
+        .rfind(|it| it.to_string_lossy().contains("/log/"));
     assert_eq!(objects.len(), 6);
     for path in &objects {
-        let (bytes, name) = (fs::read(path).unwrap(), path.file_name().unwrap().to_str().unwrap());
+        let (bytes, name) = (
+            fs::read(path).unwrap(),
+            path.file_name().unwrap().to_str().unwrap(),
+        );
         let mut flipped = bytes.clone();
         flipped[bytes.len() / 2] ^= 1;
         for damaged in [&flipped[..], &bytes[..bytes.len() - 1], &[]] {
@@ -78,7 +110,14 @@ fn a_damaged_missing_or_renamed_object_is_rejected_by_name() {
         // Without its last log, an archive is only shorter.
         if Some(path) != last_log {
             let is_marker = path.parent().unwrap().ends_with("base");
-            sh.fails(restore, if is_marker { "/base is empty" } else { &name[..name.len().min(33)] });
+            sh.fails(
+                restore,
+                if is_marker {
+                    "/base is empty"
+                } else {
+                    &name[..name.len().min(33)]
+                },
+            );
         }
         let renamed = path.with_file_name(name.replacen("-179", "-178", 1));
         fs::write(&renamed, &bytes).unwrap();
@@ -97,9 +136,18 @@ fn wrong_keys_targets_and_options_are_explained() {
     sh.write("short", "c2hvcnQ=");
     for (line, text) in [
         ("backup verify encrypted", "Give the key file"),
-        ("backup verify encrypted --backup-key-file=other", "but the key file has only"),
-        ("backup verify encrypted --backup-key-file=short", "invalid key in line 1"),
-        ("backup verify plain --backup-key-file=keys", "is not encrypted"),
+        (
+            "backup verify encrypted --backup-key-file=other",
+            "but the key file has only",
+        ),
+        (
+            "backup verify encrypted --backup-key-file=short",
+            "invalid key in line 1",
+        ),
+        (
+            "backup verify plain --backup-key-file=keys",
+            "is not encrypted",
+        ),
         ("backup verify plain --timeline=1999", "has no timeline"),
         ("backup verify .", "is not an archive"),
         ("backup list s3://bucket/path", "a bucket needs credentials"),
@@ -107,8 +155,14 @@ fn wrong_keys_targets_and_options_are_explained() {
         ("backup prune plain --kept=early", "Add --yes"),
         ("backup prune plain --kept=late --yes", "does not exist"),
         ("export --archive plain --at 7", "is after the last point"),
-        ("export --archive plain --at 2020-01-01T00:00:00Z", "is before the first point"),
-        ("export --archive plain/kept/early --at 2", "holds one point"),
+        (
+            "export --archive plain --at 2020-01-01T00:00:00Z",
+            "is before the first point",
+        ),
+        (
+            "export --archive plain/kept/early --at 2",
+            "holds one point",
+        ),
         ("revert a --archive plain", "--to"),
         ("snapshot status plain", "quorate backup verify"),
         ("snapshot restore keys --at 2", "need a backup archive"),
@@ -123,8 +177,14 @@ fn pruning_deletes_only_what_it_names() {
     let sh = unpack();
     sh.ok("backup prune plain --timeline=2026 --yes");
     let listed = sh.json("backup list plain");
-    assert_eq!((&listed["timelines"], &listed["kept"][0]["name"]), (&serde_json::json!([]), &"early".into()));
+    assert_eq!(
+        (&listed["timelines"], &listed["kept"][0]["name"]),
+        (&serde_json::json!([]), &"early".into())
+    );
     sh.ok("backup prune encrypted --kept=early --yes");
-    assert_eq!(sh.json("backup list encrypted")["kept"], serde_json::json!([]));
+    assert_eq!(
+        sh.json("backup list encrypted")["kept"],
+        serde_json::json!([])
+    );
     sh.ok("backup verify encrypted --backup-key-file=keys");
 }

@@ -31,13 +31,17 @@ fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
         sh.write("credentials", &server.keys[0].file()),
         sh.write("keys", &old_key),
     );
-    let mut cluster = Cluster::start_with(&format!("--backup-url={url} --backup-interval=1s {access}"));
+    let mut cluster =
+        Cluster::start_with(&format!("--backup-url={url} --backup-interval=1s {access}"));
     sh.endpoints = cluster.endpoints();
     sh.ok("backup wait");
     let writers = Writers::start(&[0, 1, 2].map(|slot| cluster.port(slot)));
     for round in 0..rounds() {
         let lease = sh.json("lease grant 3600")["id"].clone();
-        let put = sh.json(&format!("put leased/{round} x --lease {}", lease.as_str().unwrap()));
+        let put = sh.json(&format!(
+            "put leased/{round} x --lease {}",
+            lease.as_str().unwrap()
+        ));
         sh.ok(&format!("user add user{round} --no-password"));
         sh.ok(&format!("compact {}", put["header"]["revision"]));
         if round == 0 {
@@ -53,31 +57,48 @@ fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
     sh.ok("backup wait");
 
     let (archive, source) = (format!("{url} {access}"), sh.export(""));
-    let timelines = &sh.json(&format!("backup list {archive}"))["timelines"];
+    let list = || sh.json(&format!("backup list {archive}"))["timelines"].take();
+    wait_for("a base with the new key", || {
+        list()[0]["bases"].as_u64() >= Some(2)
+    });
+    let timelines = list();
     assert_eq!(timelines.as_array().unwrap().len(), 1, "{timelines}");
-    assert!(timelines[0]["bases"].as_u64() >= Some(2), "a new key makes a base: {timelines}");
     // Every key is written once, so the last state shows all earlier ones.
     let (last, targets) = (source.len() + 1, (5 * rounds()).div_ceil(2));
     for revision in (0..targets).map(|number| 1 + (number * 7919 + last / 2) % last) {
         let is_earlier = |it: &&Value| it["mod_revision"].as_u64() <= Some(revision as u64);
         let restored = sh.export(&format!("--at {revision} --archive {archive}"));
-        assert!(restored.iter().eq(source.iter().filter(is_earlier)), "revision {revision}");
+        assert!(
+            restored.iter().eq(source.iter().filter(is_earlier)),
+            "revision {revision}"
+        );
     }
     let verified = sh.json(&format!("backup verify --deep {archive}"));
     let hashes = sh.ok("hashkv -o simple");
-    assert!(hashes.contains(&verified["hash"].to_string()), "{verified}: {hashes}");
+    assert!(
+        hashes.contains(&verified["hash"].to_string()),
+        "{verified}: {hashes}"
+    );
 
     (0..3).for_each(|slot| cluster.kill(slot));
     for slot in 0..3 {
         std::fs::remove_dir_all(cluster.data(slot)).unwrap();
         let identity = cluster.identity(slot).join(" ");
-        let restored = sh.json(&format!("snapshot restore {archive} {identity} --initial-cluster-token=2"));
-        assert_eq!((&restored["leases"], &restored["users"]), (&rounds().into(), &rounds().into()));
+        let restored = sh.json(&format!(
+            "snapshot restore {archive} {identity} --initial-cluster-token=2"
+        ));
+        assert_eq!(
+            (&restored["leases"], &restored["users"]),
+            (&rounds().into(), &rounds().into())
+        );
     }
     (0..3).for_each(|slot| cluster.spawn(slot));
     cluster.wait_ready(&[0, 1, 2]);
     assert_eq!(sh.export(""), source);
-    assert_eq!(sh.json("put new x")["header"]["revision"], 1_000_000_001 + last);
+    assert_eq!(
+        sh.json("put new x")["header"]["revision"],
+        1_000_000_001 + last
+    );
     sh.ok("backup wait");
     assert_eq!(sh.pairs(&format!("new --archive {archive}")), "new=x");
 }
@@ -88,19 +109,37 @@ fn a_deleted_prefix_is_reverted_and_a_standby_is_promoted() {
     let url = format!("file://{}", sh.path("archive").display());
     let cluster = Cluster::start_with(&format!("--backup-url={url} --backup-interval=1h"));
     sh.endpoints = cluster.endpoint((leader(&cluster) + 1) % 3);
-    for line in ["backup wait", "put app/a 1", "put app/b 2", "backup keep before", "put other 3"] {
+    for line in [
+        "backup wait",
+        "put app/a 1",
+        "put app/b 2",
+        "backup keep before",
+        "put other 3",
+    ] {
         sh.ok(line);
     }
     sh.fails("backup keep before", "already exists");
-    for line in ["del app/ --prefix", "put app/c 4", "put other 5", "compact 7", "backup wait"] {
+    for line in [
+        "del app/ --prefix",
+        "put app/c 4",
+        "put other 5",
+        "compact 7",
+        "backup wait",
+    ] {
         sh.ok(line);
     }
     let standby = |dir: &str| {
         let log = sh.path(&format!("{dir}.log"));
-        let mut command = sh.command(&format!("snapshot restore {url} --follow --data-dir {dir} -o json"));
-        command.stdout(Stdio::piped()).stderr(std::fs::File::create(&log).unwrap());
+        let mut command = sh.command(&format!(
+            "snapshot restore {url} --follow --data-dir {dir} -o json"
+        ));
+        command
+            .stdout(Stdio::piped())
+            .stderr(std::fs::File::create(&log).unwrap());
         let child = scopeguard::guard(command.spawn().unwrap(), |mut it| drop(it.kill()));
-        wait_for("the standby", || std::fs::read_to_string(&log).unwrap().contains("Following"));
+        wait_for("the standby", || {
+            std::fs::read_to_string(&log).unwrap().contains("Following")
+        });
         child
     };
     let end = |child: std::process::Child, signal: &str| {
@@ -109,21 +148,47 @@ fn a_deleted_prefix_is_reverted_and_a_standby_is_promoted() {
     };
     let (promoted, interrupted) = (standby("promoted"), standby("interrupted"));
 
-    sh.fails("revert app/ --prefix --to 4 --yes", "compacted");
-    sh.ok(&format!("revert app/ --prefix --to 4 --archive {url} --yes"));
+    sh.fails("revert app/ --prefix --to 4 --yes", "add --archive");
+    let undone = sh.ok(&format!(
+        "revert app/ --prefix --archive {url}/kept/before --dry-run"
+    ));
+    assert_eq!(undone, "create\tapp/a\ncreate\tapp/b\ndelete\tapp/c\n");
+    sh.ok(&format!(
+        "revert app/ --prefix --to 4 --archive {url} --yes"
+    ));
     assert_eq!(sh.pairs(""), "app/a=1 app/b=2 other=5");
-    assert_eq!(sh.pairs(&format!("--archive {url}/kept/before")), "app/a=1 app/b=2");
+    assert_eq!(
+        sh.pairs(&format!("--archive {url}/kept/before")),
+        "app/a=1 app/b=2"
+    );
     assert_eq!(sh.json("backup wait")["to"]["revision"], 8);
 
     let summary = end(scopeguard::ScopeGuard::into_inner(promoted), "USR1").stdout;
     let summary: Value = serde_json::from_slice(&summary).unwrap();
-    assert_eq!((&summary["revision"], &summary["keys"]), (&8.into(), &3.into()));
-    assert!(!end(scopeguard::ScopeGuard::into_inner(interrupted), "INT").status.success());
-    let names = std::fs::read_dir(&sh.dir).unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(
+        (&summary["revision"], &summary["keys"]),
+        (&8.into(), &3.into())
+    );
+    assert!(
+        !end(scopeguard::ScopeGuard::into_inner(interrupted), "INT")
+            .status
+            .success()
+    );
+    let names = std::fs::read_dir(&sh.dir)
+        .unwrap()
+        .map(|it| it.unwrap().file_name());
     let names = std::collections::BTreeSet::from_iter(names);
-    assert!(names.iter().eq(["archive", "interrupted.log", "promoted", "promoted.log"]), "{names:?}");
+    assert!(
+        names
+            .iter()
+            .eq(["archive", "interrupted.log", "promoted", "promoted.log"]),
+        "{names:?}"
+    );
 
     sh.ok("snapshot save file.db");
-    let by_url = sh.json(&format!("snapshot status file://{}", sh.path("file.db").display()));
+    let by_url = sh.json(&format!(
+        "snapshot status file://{}",
+        sh.path("file.db").display()
+    ));
     assert_eq!(by_url["hash"], summary["hash"]);
 }

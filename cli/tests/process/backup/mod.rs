@@ -36,8 +36,14 @@ impl Shell {
 
     fn command(&self, line: &str) -> std::process::Command {
         let mut command = guard::quorate();
-        command.args(line.split_whitespace()).args(["--timeout=1m", "--endpoints", &self.endpoints]);
-        command.current_dir(&self.dir).env("TMPDIR", self.dir.path());
+        command.args(line.split_whitespace()).args([
+            "--timeout=1m",
+            "--endpoints",
+            &self.endpoints,
+        ]);
+        command
+            .current_dir(&self.dir)
+            .env("TMPDIR", self.dir.path());
         command
     }
 
@@ -60,7 +66,10 @@ impl Shell {
         let entries = || std::fs::read_dir(&self.dir).expect("it exists").count();
         let (before, output) = (entries(), self.output(line));
         let message = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && message.contains(text), "{line}: no {text:?} in {message}");
+        assert!(
+            !output.status.success() && message.contains(text),
+            "{line}: no {text:?} in {message}"
+        );
         assert_eq!(entries(), before, "{line}");
     }
 
@@ -68,7 +77,9 @@ impl Shell {
     fn export(&self, args: &str) -> Vec<Value> {
         let printed = self.ok(&format!("export {args}"));
         let lines = printed.lines().skip(1);
-        lines.map(|line| serde_json::from_str(line).expect("JSON")).collect()
+        lines
+            .map(|line| serde_json::from_str(line).expect("JSON"))
+            .collect()
     }
 
     /// Returns the exported keys as `KEY=VALUE`, separated by spaces.
@@ -79,6 +90,10 @@ impl Shell {
 }
 
 fn random_key() -> String {
-    let half = || quorate_support::s3::Key::random().expect("random bytes").secret;
+    let half = || {
+        quorate_support::s3::Key::random()
+            .expect("random bytes")
+            .secret
+    };
     format!("{}{}\n", half(), half())
 }

@@ -9,15 +9,21 @@ const QUOTA_BYTES: usize = 16 << 20;
 
 fn metric(port: u16, name: &str) -> f64 {
     let (_, text) = http(port, "GET", "/metrics", "").expect("the member responds");
-    let value = text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
-    value.and_then(|it| it.parse().ok()).expect("the metric exists")
+    let value = text
+        .lines()
+        .find_map(|it| it.strip_prefix(name)?.strip_prefix(' '));
+    value
+        .and_then(|it| it.parse().ok())
+        .expect("the metric exists")
 }
 
 fn wait_for_problem(sh: &Shell, health: &str, text: &str) {
     wait_for(&format!("the health {health} with {text:?}"), || {
         let output = sh.output("backup status -o json");
         let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let has_text = status["problem"].as_str().is_some_and(|it| it.contains(text));
+        let has_text = status["problem"]
+            .as_str()
+            .is_some_and(|it| it.contains(text));
         !output.status.success() && status["health"] == health && has_text
     });
 }
@@ -28,13 +34,17 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let pair = [issued.cert.pem(), issued.signing_key.serialize_pem()];
     let server = s3::Server::start_tls(sh.dir.path(), &pair).unwrap();
-    let other = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
+    let mut other = rcgen::CertificateParams::default();
+    other
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "another CA");
+    let other = other.self_signed(&issued.signing_key).unwrap();
     let archive = format!(
         "s3://{}/a --backup-endpoint={} --backup-credentials={} --backup-ca-file={}",
         s3::BUCKET,
         server.endpoint,
         sh.path("credentials").display(),
-        sh.write("ca.crt", &other.cert.pem()),
+        sh.write("ca.crt", &other.pem()),
     );
     let flags = format!(
         "--backup-url={archive} --backup-interval=1s --quota-backend-bytes={QUOTA_BYTES} \
@@ -43,7 +53,10 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
         sh.path("data").display(),
         port + 1,
     );
-    let node = spawn_node(&Vec::from_iter(flags.split(' ').map(str::to_owned)), &sh.path("log"));
+    let node = spawn_node(
+        &Vec::from_iter(flags.split(' ').map(str::to_owned)),
+        &sh.path("log"),
+    );
     let _node = scopeguard::guard(node, |mut it| drop(it.kill().and_then(|()| it.wait())));
     wait_serving(port);
     sh.endpoints = format!("127.0.0.1:{port}");
@@ -62,27 +75,41 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
 
     server.signal("STOP").unwrap();
     sh.ok("put short outage");
-    wait_for("a lag", || metric(port, "quorate_backup_lag_seconds") >= 2.0);
+    wait_for("a lag", || {
+        metric(port, "quorate_backup_lag_seconds") >= 2.0
+    });
     server.signal("CONT").unwrap();
     wait_for("the upload", || sh.output("backup wait").status.success());
-    assert_eq!(sh.pairs(&format!("short --archive {archive}")), "short=outage");
+    assert_eq!(
+        sh.pairs(&format!("short --archive {archive}")),
+        "short=outage"
+    );
     assert!(metric(port, "quorate_backup_gaps_total") < 1.0);
 
     server.signal("STOP").unwrap();
-    let (body, mut shrinks, mut bytes) = (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
+    let (body, mut shrinks, mut bytes) =
+        (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
     while shrinks < 3 {
-        let (status, response) = http(port, "PUT", "/kv/large", &body).unwrap();
+        let (status, response) = http(port, "PUT", "/key/large", &body).unwrap();
         assert_eq!(status, 200, "{response}");
         let revision = &serde_json::from_str::<Value>(&response).unwrap()["revision"];
         sh.ok(&format!("compact {revision}"));
-        let before = std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
+        let before =
+            std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
         shrinks += usize::from(bytes < before);
     }
     server.signal("CONT").unwrap();
     wait_for("the upload", || sh.output("backup wait").status.success());
     assert_eq!(metric(port, "quorate_backup_gaps_total").to_string(), "1");
     let listed = sh.output(&format!("backup list {archive} -o simple"));
-    assert_eq!(String::from_utf8_lossy(&listed.stdout).lines().count(), 2, "{listed:?}");
-    assert!(String::from_utf8_lossy(&listed.stderr).contains("there is a gap between"), "{listed:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&listed.stdout).lines().count(),
+        2,
+        "{listed:?}"
+    );
+    assert!(
+        String::from_utf8_lossy(&listed.stderr).contains("there is a gap between"),
+        "{listed:?}"
+    );
     assert_eq!(sh.export(&format!("--archive {archive}")), sh.export(""));
 }

@@ -268,13 +268,13 @@ impl Copy {
     }
 }
 
-/// Warns if the cluster went on in a timeline that has no base.
+/// Warns if the cluster continued in a timeline that has no base.
 fn warning(catalog: &Catalog, plan: &Plan) -> Option<String> {
     let used = plan.timeline.filter(|_| plan.target == Target::End)?;
     let mut later = catalog.timelines.iter().filter(|it| it.name > used);
     let unfinished = later.rfind(|it| it.bases.is_empty() && it.name.cluster == used.cluster)?;
     Some(format!(
-        "the cluster went on to revision {} in timeline {}, which has no base and cannot be \
+        "the cluster continued to revision {} in timeline {}, which has no base and cannot be \
          restored",
         unfinished.highest_revision(),
         unfinished.name

@@ -200,7 +200,7 @@ impl Standby {
         if let Some(timeline) = restored.timeline {
             let file = disk.open(&format!("{NEXT_DIR}/{SOURCE_FILE}"), OpenMode::CreateNew)?;
             file.write_all_at(
-                format!("{timeline} {base_index} {}", self.url).as_bytes(),
+                format!("{timeline} {base_index} {}", self.request()).as_bytes(),
                 0,
             )?;
             file.sync_all()?;
@@ -217,18 +217,23 @@ impl Standby {
         Ok(remove_tree(disk, LAST_DIR)?)
     }
 
+    /// Identifies what the user asked for. The standby may have moved on to a later timeline.
+    fn request(&self) -> String {
+        format!(
+            "{} {}",
+            self.url,
+            self.timeline.as_deref().unwrap_or_default()
+        )
+    }
+
     fn resume(&self) -> Option<Copy> {
         let path = format!("{}/{SOURCE_FILE}", self.to.dir);
         let file = self.to.disk.open(&path, OpenMode::ReadOnly).ok()?;
         let mut source = vec![0; SOURCE_BYTES_MAX];
         let len = read_full(&*file, &mut source, 0).ok()?;
         let mut words = std::str::from_utf8(&source[..len]).ok()?.splitn(3, ' ');
-        let (timeline, base_index, url) = (words.next()?, words.next()?, words.next()?);
-        let is_wanted = self
-            .timeline
-            .as_ref()
-            .is_none_or(|it| timeline.starts_with(it));
-        let timeline = TimelineName::parse(timeline).filter(|_| is_wanted && url == self.url)?;
+        let (timeline, base_index, request) = (words.next()?, words.next()?, words.next()?);
+        let timeline = TimelineName::parse(timeline).filter(|_| request == self.request())?;
         Copy::open(&self.to, Some(timeline), base_index.parse().ok()?)
             .inspect_err(|error| tracing::warn!(%error, "cannot resume the restore; starting over"))
             .ok()
@@ -266,7 +271,7 @@ fn successor(
             Ok(it.name)
         }
         Some(it) => Err(Error::Target(format!(
-            "the source went on in timeline {}, whose revision is lower than the standby's. The \
+            "the source continued in timeline {}, whose revision is lower than the standby's. The \
              standby keeps its data. Force a promotion, or choose that timeline",
             it.name
         ))),

@@ -24,19 +24,34 @@ impl HttpConnector for Recorder {
 #[async_trait::async_trait]
 impl HttpService for Recorder {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let line = format!("{} {:?}", request.uri(), request.headers().get("authorization").map(|it| it.to_str()));
+        let line = format!(
+            "{} {:?}",
+            request.uri(),
+            request.headers().get("authorization").map(|it| it.to_str())
+        );
         self.0.lock().unwrap().push(line);
-        Ok(http::Response::builder().status(403).body(String::new().into()).unwrap())
+        Ok(http::Response::builder()
+            .status(403)
+            .body(String::new().into())
+            .unwrap())
     }
 }
 
 fn location(url: &str, credentials: Credentials) -> Location {
-    let access = Access { credentials: Some(credentials), ..Access::default() };
+    let access = Access {
+        credentials: Some(credentials),
+        ..Access::default()
+    };
     Location::new(url, access).unwrap()
 }
 
 fn entries(pairs: &[(&str, &str)]) -> Credentials {
-    Credentials::Entries(pairs.iter().map(|(name, it)| ((*name).into(), (*it).into())).collect())
+    Credentials::Entries(
+        pairs
+            .iter()
+            .map(|(name, it)| ((*name).into(), (*it).into()))
+            .collect(),
+    )
 }
 
 /// Writes an object, and returns the first request with the error.
@@ -51,15 +66,39 @@ fn first_request(location: &Location) -> (String, BucketError) {
 #[test]
 fn given_credentials_sign_the_first_request_which_goes_to_the_bucket() {
     let aws = entries(&[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "x")]);
-    let azure = entries(&[("AZURE_STORAGE_ACCOUNT_NAME", "me"), ("AZURE_STORAGE_ACCOUNT_KEY", "eA==")]);
-    let sas = entries(&[("AZURE_STORAGE_ACCOUNT_NAME", "me"), ("AZURE_STORAGE_SAS_KEY", "?sig=x")]);
+    let azure = entries(&[
+        ("AZURE_STORAGE_ACCOUNT_NAME", "me"),
+        ("AZURE_STORAGE_ACCOUNT_KEY", "eA=="),
+    ]);
+    let sas = entries(&[
+        ("AZURE_STORAGE_ACCOUNT_NAME", "me"),
+        ("AZURE_STORAGE_SAS_KEY", "?sig=x"),
+    ]);
     for (url, credentials, address, signature) in [
-        ("s3://b/p", aws, "https://s3.us-east-1.amazonaws.com/b/p/object", "Credential=id/"),
-        ("az://b/p", azure, "https://me.blob.core.windows.net/b/p/object", "SharedKey me:"),
-        ("az://b/p", sas, "https://me.blob.core.windows.net/b/p/object", "sig=x"),
+        (
+            "s3://b/p",
+            aws,
+            "https://s3.us-east-1.amazonaws.com/b/p/object",
+            "Credential=id/",
+        ),
+        (
+            "az://b/p",
+            azure,
+            "https://me.blob.core.windows.net/b/p/object",
+            "SharedKey me:",
+        ),
+        (
+            "az://b/p",
+            sas,
+            "https://me.blob.core.windows.net/b/p/object",
+            "sig=x",
+        ),
     ] {
         let (request, error) = first_request(&location(url, credentials));
-        assert!(request.starts_with(address) && request.contains(signature), "{request}");
+        assert!(
+            request.starts_with(address) && request.contains(signature),
+            "{request}"
+        );
         assert!(matches!(error, BucketError::Denied(_)), "{error:?}");
     }
 }
@@ -70,7 +109,11 @@ fn a_missing_credential_is_an_error_before_any_client_is_built() {
         ("s3://b", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"),
         ("s3://b", "AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"),
         ("gs://b", "AWS_ACCESS_KEY_ID", "GOOGLE_SERVICE_ACCOUNT_KEY"),
-        ("az://b", "AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT_KEY"),
+        (
+            "az://b",
+            "AZURE_STORAGE_ACCOUNT_NAME",
+            "AZURE_STORAGE_ACCOUNT_KEY",
+        ),
     ] {
         let location = location(url, entries(&[(given, "x"), (missing, " ")]));
         let why = Secrets::read(&location).err().unwrap();
@@ -82,7 +125,14 @@ fn a_missing_credential_is_an_error_before_any_client_is_built() {
 
 #[test]
 fn metadata_hosts_are_recognized_in_every_spelling() {
-    for host in ["169.254.169.254", "[fd00:ec2::254]", "[::ffff:169.254.170.2]", "[fe80::1]", "Metadata.Google.Internal.", "100.100.100.200"] {
+    for host in [
+        "169.254.169.254",
+        "[fd00:ec2::254]",
+        "[::ffff:169.254.170.2]",
+        "[fe80::1]",
+        "Metadata.Google.Internal.",
+        "100.100.100.200",
+    ] {
         assert!(is_metadata_host(host), "{host}");
     }
     for host in ["127.0.0.1", "10.0.0.1", "[fd00::1]", "metadata.example.com"] {
@@ -93,8 +143,10 @@ fn metadata_hosts_are_recognized_in_every_spelling() {
 #[test]
 fn credentials_are_read_from_the_files_that_people_have() {
     let dir = tempfile::tempdir().unwrap();
-    let read = |path: &std::path::Path| Secrets::read(&location("s3://b", Credentials::Path(path.into())));
-    let values = |path: &std::path::Path| Vec::from_iter(read(path).unwrap().entries.unwrap().into_values());
+    let read =
+        |path: &std::path::Path| Secrets::read(&location("s3://b", Credentials::Path(path.into())));
+    let values =
+        |path: &std::path::Path| Vec::from_iter(read(path).unwrap().entries.unwrap().into_values());
     let file = dir.path().join("file");
     for text in [
         "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=",
@@ -107,7 +159,13 @@ fn credentials_are_read_from_the_files_that_people_have() {
     std::fs::write(dir.path().join("AWS_ACCESS_KEY_ID"), "id\n").unwrap();
     std::fs::write(dir.path().join("AWS_SECRET_ACCESS_KEY"), "a/b=").unwrap();
     assert_eq!(values(dir.path()), ["id", "a/b="]);
-    for (text, why) in [("[a]\n[b]", "several profiles"), ("AWS_ACCESS_KEY_ID=é\nAWS_SECRET_ACCESS_KEY=x", "special character")] {
+    for (text, why) in [
+        ("[a]\n[b]", "several profiles"),
+        (
+            "AWS_ACCESS_KEY_ID=é\nAWS_SECRET_ACCESS_KEY=x",
+            "special character",
+        ),
+    ] {
         std::fs::write(&file, text).unwrap();
         assert!(read(&file).err().unwrap().contains(why), "{text}");
     }
@@ -116,7 +174,10 @@ fn credentials_are_read_from_the_files_that_people_have() {
 #[test]
 fn urls_are_normalized_or_rejected_without_repeating_a_secret() {
     let kept = location("S3://b//p/./kept/one/", Credentials::Ambient);
-    assert_eq!((kept.url.as_str(), kept.kept.as_deref()), ("s3://b/p", Some("one")));
+    assert_eq!(
+        (kept.url.as_str(), kept.kept.as_deref()),
+        ("s3://b/p", Some("one"))
+    );
     for (url, expected) in [
         ("s3://id:secret@b/p", "must not have a user"),
         ("az://b/p?sig=secret", "must not have a user"),

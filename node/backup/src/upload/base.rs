@@ -19,8 +19,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// While clients write, the pause after a part is this many times as long as building it took.
 const REST_FACTOR: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// The number of intervals that a base waits for the logs to reach it.
-const LOG_WAITS: u32 = 12;
+/// How often a base checks whether the logs have reached it. The pause doubles, up to a minute in
+/// total.
+const LOG_WAITS: u32 = 10;
+const LOG_PAUSE: Duration = Duration::from_millis(60);
 
 /// Called with the bytes uploaded so far, and their total.
 pub(super) type Progress<'a> = &'a dyn Fn(u64, u64);
@@ -33,15 +35,18 @@ pub(super) fn upload_base(
 ) -> Result<Base, Error> {
     let folder = timeline.to_string();
     let (base, parts) = upload_parts(shared, archive, &folder, &|_, _| {})?;
-    // A base that is ahead of the logs would look like the far side of a gap.
-    for _ in 0..LOG_WAITS {
+    // A base that is ahead of the logs would look like the far side of a gap. The logs must also
+    // reach its time, or the listing would offer a time whose last writes are not archived.
+    for waits in 0..LOG_WAITS {
+        shared.signal(|signals| signals.is_hurried = true);
+        sleep(LOG_PAUSE * (1 << waits));
         shared.check_running()?;
-        if !Timeline::list_logs(archive, timeline, base.at.position)?.is_empty() {
+        let logs = Timeline::list_logs(archive, timeline, base.at.position)?;
+        if logs.iter().any(|log| log.to.unix_ms + 1 >= base.at.unix_ms) {
             put_marker(shared, archive, &folder, &base, parts)?;
             return Ok(base);
         }
         mark!("backup: a base waits for the logs");
-        sleep(Duration::from_millis(shared.settings.interval_ms));
     }
     let why = "the timeline's logs did not reach the new base, so the base was discarded";
     Err(Error::Member(why.to_owned()))

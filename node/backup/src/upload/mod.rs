@@ -199,7 +199,7 @@ impl Archiver {
         });
     }
 
-    /// Makes the leader upload now, and a follower list the bucket now.
+    /// Makes this member upload now, even if it is a follower.
     pub fn hurry(&self) {
         self.shared.signal(|signals| signals.is_hurried = true);
     }

@@ -39,6 +39,8 @@ pub(super) struct Uploader {
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
     leads: bool,
+    /// Whether somebody waits for the current round.
+    is_hurried: bool,
     /// The timeline that the leader continues. `None` makes it list the bucket.
     frontier: Option<Frontier>,
     place: Option<Place>,
@@ -57,6 +59,7 @@ impl Uploader {
             shared,
             source: None,
             leads: false,
+            is_hurried: false,
             frontier: None,
             place: None,
             covered: None,
@@ -116,10 +119,11 @@ impl Uploader {
         if !is_wanted {
             return;
         }
-        let result = if leads {
-            self.lead(now_ms)
-        } else {
-            self.follow()
+        self.is_hurried = signals.is_hurried;
+        let result = match leads {
+            true => self.lead(now_ms),
+            false if signals.is_hurried => self.assist(),
+            false => self.follow(),
         };
         let interval_ms = self.shared.settings.interval_ms;
         let pause_ms = if result.is_ok() {
@@ -186,7 +190,7 @@ impl Uploader {
             }
             self.join(&archive, &log, writer, listed)?;
             self.survey_ms = now_ms + self.shared.tuning.survey_ms;
-        } else if !self.upload(&archive, &log, self.shared.tuning.heartbeat_ms)? {
+        } else if !self.upload(&archive, &log)? {
             // Another leader may have uploaded the records that this one lacks.
             (self.frontier, self.place) = (None, None);
             return self.lead(now_ms);
@@ -228,7 +232,7 @@ impl Uploader {
         let gap = match listed.frontier {
             None => before.map(|it| format!("timeline {} was deleted", it.timeline)),
             Some(it) if it.timeline.is_encrypted != is_encrypted => None,
-            Some(it) => match self.upload(archive, log, self.shared.tuning.heartbeat_ms) {
+            Some(it) => match self.upload(archive, log) {
                 Ok(true) => return Ok(()),
                 Ok(false) => Some(format!(
                     "the leader does not have the changes that follow {} in timeline {}",
@@ -289,9 +293,14 @@ impl Uploader {
         Ok(())
     }
 
-    /// Uploads what is durable. Without new entries, it uploads an empty log if that moves the time
-    /// by `idle_ms`. Returns false if this member cannot continue the timeline.
-    fn upload(&mut self, archive: &Archive, log: &LogReader, idle_ms: u64) -> Result<bool, Error> {
+    /// Uploads what is durable. Without new entries, it uploads an empty log if a heartbeat is due
+    /// or somebody waits. Returns false if this member cannot continue the timeline.
+    fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
+        let idle_ms = if self.is_hurried {
+            1
+        } else {
+            self.shared.tuning.heartbeat_ms
+        };
         let goal = log.durable().0.applied.index.0;
         while let Some(mut frontier) = self.frontier {
             self.shared.check_running()?;
@@ -328,25 +337,39 @@ impl Uploader {
     }
 
     /// Uploads what this member has applied, when it stops or is no longer the leader. There may be
-    /// no other leader for a long time. It needs no quorum, because it never starts a timeline.
+    /// no other leader for a long time.
     fn hand_over(&mut self) {
-        let Some((writer, log)) = self.source.clone() else {
-            return;
-        };
-        let mut upload = || {
-            let archive = self.shared.open()?;
-            self.shared.await_durable(&log)?;
-            if self.frontier.is_none() {
-                let is_encrypted = archive.keys.writing().is_some();
-                let listed = survey(&archive, writer, None)?.frontier;
-                self.frontier = listed.filter(|it| it.timeline.is_encrypted == is_encrypted);
-                self.place = None;
-            }
-            self.upload(&archive, &log, 1)
-        };
-        if let Err(error) = upload() {
+        self.is_hurried = true;
+        if let Err(error) = self.extend() {
             tracing::warn!(%error, "failed to back up the last changes; the next leader will");
         }
+    }
+
+    /// Uploads from a follower on which somebody waits, since the leader may take a whole interval.
+    fn assist(&mut self) -> Result<(), Error> {
+        if let Some((_, log)) = self.source.clone() {
+            self.pass_barrier(&log)?;
+        }
+        let extended = self.extend();
+        self.frontier = None;
+        if extended? { Ok(()) } else { self.follow() }
+    }
+
+    /// Continues the newest timeline, and returns whether it could. It needs no quorum, because it
+    /// never starts one.
+    fn extend(&mut self) -> Result<bool, Error> {
+        let Some((writer, log)) = self.source.clone() else {
+            return Ok(false);
+        };
+        let archive = self.shared.open()?;
+        self.shared.await_durable(&log)?;
+        if self.frontier.is_none() {
+            let is_encrypted = archive.keys.writing().is_some();
+            let listed = survey(&archive, writer, None)?.frontier;
+            self.frontier = listed.filter(|it| it.timeline.is_encrypted == is_encrypted);
+            self.place = None;
+        }
+        Ok(self.upload(&archive, &log)? && self.frontier.is_some())
     }
 
     fn start_base(&mut self, archive: Archive, now_ms: u64) -> Result<(), Error> {

@@ -27,3 +27,14 @@ families! {
             "Age of a standby's data, or 0 if this node is not a standby.";
     }
 }
+
+impl BackupMetrics {
+    /// Creates every series at 0, so that `increase` sees the first failure too.
+    pub(super) fn create_series(&self) {
+        for call in ["put", "get", "list", "delete"] {
+            for result in ["ok", "not_found", "denied", "failed"] {
+                self.requests.with_label_values(&[call, result]);
+            }
+        }
+    }
+}

@@ -89,29 +89,30 @@ impl LogReader {
     pub fn seek(&self, index: LogIndex) -> Result<Option<Place>, Error> {
         let _pin = self.pin();
         let segments = self.shared.manifest.lock().segments.clone();
-        let mut found = None;
+        // A log starts with the empty state, unless it came from a snapshot or was rewritten.
+        let mut found = AppliedMark::default();
         for listed in &segments {
             let last_mark = self.shared.last_mark(listed.id);
             if let Some(mark) = last_mark.filter(|it| listed.len > 0 && it.applied.index <= index) {
-                found = Some(mark);
+                found = mark;
                 continue;
             }
-            let mut found = found.map(|mark| Place {
+            let mut found = Place {
                 nonce: listed.nonce,
                 offset: HEADER_BYTES,
-                mark,
-            });
+                mark: found,
+            };
             let _ = scan(&self.shared, listed, HEADER_BYTES, &mut |fed| {
                 match fed {
                     Fed::Mark(place) if place.mark.applied.index > index => {
                         return ControlFlow::Break(());
                     }
-                    Fed::Mark(place) => found = Some(place),
+                    Fed::Mark(place) => found = place,
                     Fed::Record(..) => {}
                 }
                 ControlFlow::Continue(())
             })?;
-            return Ok(found);
+            return Ok(Some(found));
         }
         Ok(None)
     }
@@ -150,9 +151,11 @@ fn scan(
     if from >= synced {
         return Ok(ControlFlow::Continue(()));
     }
+    let path = segment::path(&shared.dir, listed.id);
+    // The path belongs to another log if this one was replaced, so a failure proves no damage.
+    let file = recover::open_listed(shared.disk.as_ref(), &path, listed, OpenMode::ReadOnly)
+        .inspect_err(|_| shared.suspect_damage())?;
     let mut read = || {
-        let path = segment::path(&shared.dir, listed.id);
-        let file = recover::open_listed(shared.disk.as_ref(), &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let mut scanner = opened.scan(from, synced);
         while let Some(found) = scanner.frame()? {
