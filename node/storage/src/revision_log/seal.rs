@@ -308,6 +308,23 @@ pub(super) fn verify(segment: &Opened<'_>, trailer: &Trailer, len: u64) -> Resul
     visit_index(segment, trailer, &mut |_, _| {})
 }
 
+/// Verifies the index of a sealed segment, and every record that has a byte at or after `offset`.
+pub(super) fn verify_from(
+    segment: &Opened<'_>,
+    trailer: &Trailer,
+    offset: u64,
+) -> Result<(), Error> {
+    let mut start = HEADER_BYTES;
+    visit_index(segment, trailer, &mut |_, location| {
+        if location.offset() <= offset {
+            start = start.max(location.offset());
+        }
+    })?;
+    let mut scanner = segment.scan(start, trailer.data_end);
+    while scanner.frame()?.is_some() {}
+    Ok(())
+}
+
 /// Checksums of the chunks of a stream of bytes.
 #[derive(Default)]
 pub(super) struct ChunkSums {

@@ -318,7 +318,8 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
     let trailer = segment::sealed_trailer(&opened, listed.len)?;
     let mut sums = seal::read_chunk_table(&opened, &trailer, listed.len)?;
     let mut buffer = seal::chunk_buffer(listed.len);
-    let mut offset = (sums.len() * CHUNK_BYTES) as u64;
+    let unlisted_at = (sums.len() * CHUNK_BYTES) as u64;
+    let mut offset = unlisted_at;
     while offset < listed.len {
         let want = (listed.len - offset).min(CHUNK_BYTES as u64) as usize;
         let read = read_full(file.as_ref(), &mut buffer[..want], offset);
@@ -328,6 +329,8 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         sums.push(crc32c::crc32c(&buffer[..want]));
         offset += want as u64;
     }
+    // Otherwise these checksums would vouch for damage, which only a restore would then find.
+    seal::verify_from(&opened, &trailer, unlisted_at)?;
     let Listed {
         nonce,
         len,

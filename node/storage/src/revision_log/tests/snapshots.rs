@@ -3,6 +3,7 @@
 
 use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;
+use crate::revision_log::snapshot::Contents;
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
 use quorate_base::env::sim::{Loss, SimDisk};
 
@@ -399,10 +400,14 @@ fn f10_rot_at_the_sender_is_never_sent_or_installed() {
     let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
     disk.flip("log/00000001.rev", 100, 0);
     assert!(snapshot.chunk(0, false).unwrap_err().is_corrupt());
-    // A snapshot of what is damaged already is refused by whoever receives it.
-    let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
-    let target = SimDisk::new(0);
-    let mut receiver = begin(&target, &snapshot);
+    let taken = machine.log.snapshotter().take(|_| Vec::new());
+    assert!(taken.err().unwrap().is_corrupt());
+    // Version 0.1.0 sends damage in the last chunk of a segment with a matching checksum.
+    let mut contents = Contents::decode(&snapshot.manifest()).unwrap();
+    let damaged = [&[0], &disk.bytes("log/00000001.rev")[..]].concat();
+    contents.files[0].sums[0] = crc32c::crc32c(&damaged[1..]);
+    let mut receiver = receive(&SimDisk::new(0), &contents.encode()).unwrap();
+    (0, &damaged).unwrap();
     send_missing(&mut receiver, &snapshot);
     assert!(receiver.install(&small()).unwrap_err().is_corrupt());
 }
