@@ -205,29 +205,157 @@ spec:
                     with mode Periodic, as in 1h
                   rule: "self.retention.matches(self.mode == 'Revision' ? '^([+]?[0-9]+)?$' : '^([+]?[0-9]+|([0-9.]+[a-zµ]+)*)$')"
               backup:
-                description: "Scheduled backups. Not available in this version: a spec that requests a backup is rejected."
+                description: |-
+                  Continuous backup to object storage. It is on if `url` is set. A change of any field but
+                  `verifySchedule` is a rolling update.
                 nullable: true
                 properties:
+                  caSecretName:
+                    description: |-
+                      Name of the Secret whose key `ca.crt` holds CAs that are trusted in addition to the public
+                      ones.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  credentials:
+                    description: |-
+                      Credentials for the bucket. Exactly one field must be set. Required unless the URL starts
+                      with `file://`.
+                    nullable: true
+                    properties:
+                      ambient:
+                        description: Use the workload identity of the pod. See `spec.serviceAccountName`.
+                        type: boolean
+                      secretName:
+                        description: |-
+                          Name of the Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or
+                          `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` with
+                          `AZURE_STORAGE_ACCOUNT_KEY` or `AZURE_STORAGE_SAS_KEY`. Changing its content restarts no
+                          member.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                  destination:
+                    description: Deprecated, and rejected while `url` is set.
+                    nullable: true
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  encryption:
+                    description: "Encryption of the archive. Default: none."
+                    nullable: true
+                    properties:
+                      secretName:
+                        description: |-
+                          Name of the Secret whose key `keys` holds one 32-byte key per line, in base64 or
+                          hexadecimal. The first encrypts, and all decrypt. Keep a copy outside Kubernetes: the
+                          archive cannot be restored without it.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  endpoint:
+                    description: "URL of the server, as in `https://s3.example.com:9000`. Default: the cloud provider's."
+                    maxLength: 300
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be http://HOST or https://HOST, with an optional port and no path
+                      rule: >-
+                        self.matches(r'^https?://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\])(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?/?$')
+                  interval:
+                    description: |-
+                      Time between uploads, from `1s` to `1h`. If all volumes are lost, so are the writes of about
+                      this long. Default: `5s`.
+                    maxLength: 32
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|[smhdw]))*$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration from 1s to 1h, as in 5s
+                      rule: >-
+                        self.matches('^([0-9.]+(ms|[smh]))+$') && duration(self) >= duration('1s') &&
+                        duration(self) <= duration('1h')
                   onDelete:
-                    description: Back up before the cluster is deleted. Not available in this version.
+                    description: >-
+                      Deprecated, and rejected if true. Deleting a cluster does not delete its
+                      archive.
                     nullable: true
                     type: boolean
+                  region:
+                    description: Region of the bucket.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  retention:
+                    description: |-
+                      How far back the cluster can be restored, in hours, days or weeks, as in `36h` or `4w`. `0`
+                      deletes nothing, and needs no permission to delete. Default: `7d`.
+                    maxLength: 32
+                    maximum: 0.0
+                    minimum: 0.0
+                    pattern: ^(0|([1-9][0-9]{0,4}[hdw])+)$
+                    x-kubernetes-preserve-unknown-fields: true
                   schedule:
-                    description: Cron schedule. Not available in this version.
+                    description: Deprecated and rejected. Backup is continuous; set `url`.
                     maxLength: 128
                     nullable: true
                     type: string
+                  suspend:
+                    description: Deprecated, and rejected if it is true while `url` is set.
+                    nullable: true
+                    type: boolean
+                  url:
+                    description: |-
+                      URL of the archive: `s3://BUCKET/PATH`, `gs://BUCKET/PATH`, `az://CONTAINER/PATH`, or
+                      `file:///PATH` on a volume of `extraVolumes` that all members share. Default: no backup.
+                    maxLength: 512
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH
+                      rule: >-
+                        self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[^/?#$\s]+)(/[^/?#$\s]+)*/?$')
+                  verifySchedule:
+                    description: |-
+                      Cron schedule of the CronJob `<name>-verify`, which restores the archive into a temporary
+                      directory. `""` disables it. Default: `17 3 * * *`.
+                    maxLength: 128
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a cron schedule with five fields, as in '17 3 * * *', or '' for none
+                      rule: >-
+                        self.matches(r'^(@(yearly|monthly|weekly|daily|hourly)|[-0-9A-Za-z*/,?]+(
+                        [-0-9A-Za-z*/,?]+){4})?$')
                 type: object
-                x-kubernetes-preserve-unknown-fields: true
                 x-kubernetes-validations:
+                - message: a bucket needs exactly one of credentials.secretName and credentials.ambient
+                  rule: "!has(self.url) || self.url.startsWith('file://') || (has(self.credentials) && has(self.credentials.secretName) != (has(self.credentials.ambient) && self.credentials.ambient))"
                 - message: >-
-                    not available in this version; remove it, and take backups with `kubectl
-                    quorate snapshot save FILE`
+                    endpoint, region, caSecretName and credentials have no effect with file://;
+                    remove them
+                  rule: "!has(self.url) || !self.url.startsWith('file://') || !(has(self.endpoint) || has(self.region) || has(self.caSecretName) || has(self.credentials))"
+                - message: >-
+                    schedule and onDelete are not supported, because backup is continuous; remove
+                    them, and set url and credentials
                   rule: "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)"
+                - message: destination and suspend cannot be combined with url; remove them
+                  rule: "!has(self.url) || !(has(self.destination) || (has(self.suspend) && self.suspend))"
+                - message: url is required; set it, or remove the whole section
+                  rule: >-
+                    has(self.url) || !(has(self.endpoint) || has(self.region) ||
+                    has(self.caSecretName) || has(self.credentials) || has(self.encryption) || has(self.interval) ||
+                    has(self.verifySchedule))
               bootstrap:
                 description: |-
-                  How the cluster is created. Exactly one field must be set. Immutable once the cluster
-                  exists. Default: `new`.
+                  How the cluster is created. Exactly one field must be set. It has no effect once the
+                  cluster exists. Default: `new`.
                 nullable: true
                 properties:
                   adopt:
@@ -248,18 +376,132 @@ spec:
                     nullable: true
                     type: object
                   restore:
-                    description: Create the cluster from a backup. Not available in this version.
+                    description: |-
+                      Create the cluster from a backup, or run a standby. It can be corrected while
+                      `status.bootstrap.state` is `Pending`, and is ignored once the cluster exists.
                     nullable: true
+                    properties:
+                      at:
+                        description: |-
+                          Revision or RFC 3339 time to restore, as in `2026-01-31T14:30:00Z`. Default: the end of the
+                          archive.
+                        maxLength: 64
+                        minimum: 1.0
+                        nullable: true
+                        pattern: >-
+                          ^([1-9][0-9]{0,17}|[0-9]{4}-[01][0-9]-[0-3][0-9]T[0-2][0-9]:[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2}))$
+                        x-kubernetes-int-or-string: true
+                      caSecretName:
+                        description: |-
+                          Name of the Secret whose key `ca.crt` holds CAs that are trusted in addition to the public
+                          ones.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      credentials:
+                        description: |-
+                          Credentials for the bucket. Exactly one field must be set. Required unless the URL starts
+                          with `file://`.
+                        nullable: true
+                        properties:
+                          ambient:
+                            description: Use the workload identity of the pod. See `spec.serviceAccountName`.
+                            type: boolean
+                          secretName:
+                            description: |-
+                              Name of the Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or
+                              `GOOGLE_SERVICE_ACCOUNT_KEY`, or `AZURE_STORAGE_ACCOUNT_NAME` with
+                              `AZURE_STORAGE_ACCOUNT_KEY` or `AZURE_STORAGE_SAS_KEY`. Changing its content restarts no
+                              member.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        type: object
+                      encryption:
+                        description: "Encryption of the archive. Default: none."
+                        nullable: true
+                        properties:
+                          secretName:
+                            description: |-
+                              Name of the Secret whose key `keys` holds one 32-byte key per line, in base64 or
+                              hexadecimal. The first encrypts, and all decrypt. Keep a copy outside Kubernetes: the
+                              archive cannot be restored without it.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      endpoint:
+                        description: "URL of the server, as in `https://s3.example.com:9000`. Default: the cloud provider's."
+                        maxLength: 300
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be http://HOST or https://HOST, with an optional port and no path
+                          rule: >-
+                            self.matches(r'^https?://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\])(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?/?$')
+                      follow:
+                        default: false
+                        description: |-
+                          Run a standby: one pod that applies new changes from the archive and serves no clients.
+                          Setting it to false promotes the standby.
+                        type: boolean
+                      ifEmpty:
+                        default: Fail
+                        description: |-
+                          Action when the archive can be listed and is empty: `Fail` waits, and `New` creates an empty
+                          cluster. Default: `Fail`.
+                        enum:
+                        - Fail
+                        - New
+                        type: string
+                      region:
+                        description: Region of the bucket.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      timeline:
+                        description: >-
+                          Timeline to restore, or a unique prefix of its name. Needed only if several
+                          timelines fit.
+                        maxLength: 128
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      url:
+                        description: |-
+                          URL of an archive, of a kept snapshot (`ARCHIVE/kept/NAME`), or of a snapshot file of
+                          Quorate or etcd. Required. It may be the same as `spec.backup.url`.
+                        maxLength: 512
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH
+                          rule: >-
+                            self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[^/?#$\s]+)(/[^/?#$\s]+)*/?$')
                     type: object
-                    x-kubernetes-preserve-unknown-fields: true
                     x-kubernetes-validations:
+                    - message: a bucket needs exactly one of credentials.secretName and credentials.ambient
+                      rule: "!has(self.url) || self.url.startsWith('file://') || (has(self.credentials) && has(self.credentials.secretName) != (has(self.credentials.ambient) && self.credentials.ambient))"
                     - message: >-
-                        not available in this version; create the cluster with spec.bootstrap.new and
-                        write the data
-                      rule: "false"
+                        endpoint, region, caSecretName and credentials have no effect with file://;
+                        remove them
+                      rule: "!has(self.url) || !self.url.startsWith('file://') || !(has(self.endpoint) || has(self.region) || has(self.caSecretName) || has(self.credentials))"
+                    - message: url is required; set it, or remove the whole section
+                      rule: has(self.url)
+                    - message: a standby follows the end of the archive; remove at or follow
+                      rule: "!(self.follow && has(self.at))"
+                    - message: >-
+                        ifEmpty New cannot be combined with at, timeline or follow, which expect data;
+                        remove one
+                      rule: self.ifEmpty != 'New' || !(self.follow || has(self.at) || has(self.timeline))
                 type: object
                 x-kubernetes-validations:
-                - message: set exactly one of new, adopt
+                - message: set exactly one of new, adopt, restore
                   rule: "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1"
               clientSecrets:
                 description: |-
@@ -313,8 +555,8 @@ spec:
                 x-kubernetes-validations:
                 - message: contains a flag that is set by the operator; remove it
                   rule: "!self.exists(k, k.matches('^(experimental-)?(admin-cert-allowed-cn|admin-cert-file|admin-key-file|admin-trusted-ca-file|admin-url|advertise-client-urls|cert-file|client-cert-auth|client-cert-optional|client-plaintext|data-dir|epoch|initial-advertise-peer-urls|initial-cluster|initial-cluster-state|key-file|listen-admin|listen-client-urls|listen-metrics-urls|listen-peer-urls|name|peer-cert-allowed-cn|peer-cert-file|peer-key-file|peer-trusted-ca-file|settings-file|trusted-ca-file)$'))"
-                - message: use spec.autoCompaction and spec.quotaBackendBytes, and spec.console
-                  rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|console|quota-backend-bytes)$'))"
+                - message: use spec.autoCompaction, spec.quotaBackendBytes, spec.console or spec.backup
+                  rule: "!self.exists(k, k.matches('^(experimental-)?(auto-compaction-mode|auto-compaction-retention|backup-ambient-credentials|backup-ca-file|backup-credentials|backup-endpoint|backup-interval|backup-key-file|backup-region|backup-retention|backup-url|console|quota-backend-bytes)$'))"
               console:
                 default: Enabled
                 description: |-
@@ -510,7 +752,7 @@ spec:
                 - message: >-
                     the operator reserves POD_NAME, the prefix QUORATE_, and the ETCD_ variables of
                     the flags that it sets
-                  rule: "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?(ADMIN_CERT_ALLOWED_CN|ADMIN_CERT_FILE|ADMIN_KEY_FILE|ADMIN_TRUSTED_CA_FILE|ADMIN_URL|ADVERTISE_CLIENT_URLS|CERT_FILE|CLIENT_CERT_AUTH|CLIENT_CERT_OPTIONAL|CLIENT_PLAINTEXT|DATA_DIR|EPOCH|INITIAL_ADVERTISE_PEER_URLS|INITIAL_CLUSTER|INITIAL_CLUSTER_STATE|KEY_FILE|LISTEN_ADMIN|LISTEN_CLIENT_URLS|LISTEN_METRICS_URLS|LISTEN_PEER_URLS|NAME|PEER_CERT_ALLOWED_CN|PEER_CERT_FILE|PEER_KEY_FILE|PEER_TRUSTED_CA_FILE|SETTINGS_FILE|TRUSTED_CA_FILE|AUTO_COMPACTION_MODE|AUTO_COMPACTION_RETENTION|CONSOLE|QUOTA_BACKEND_BYTES|LOG_FORMAT|MANAGED)$)'))"
+                  rule: "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?(ADMIN_CERT_ALLOWED_CN|ADMIN_CERT_FILE|ADMIN_KEY_FILE|ADMIN_TRUSTED_CA_FILE|ADMIN_URL|ADVERTISE_CLIENT_URLS|CERT_FILE|CLIENT_CERT_AUTH|CLIENT_CERT_OPTIONAL|CLIENT_PLAINTEXT|DATA_DIR|EPOCH|INITIAL_ADVERTISE_PEER_URLS|INITIAL_CLUSTER|INITIAL_CLUSTER_STATE|KEY_FILE|LISTEN_ADMIN|LISTEN_CLIENT_URLS|LISTEN_METRICS_URLS|LISTEN_PEER_URLS|NAME|PEER_CERT_ALLOWED_CN|PEER_CERT_FILE|PEER_KEY_FILE|PEER_TRUSTED_CA_FILE|SETTINGS_FILE|TRUSTED_CA_FILE|AUTO_COMPACTION_MODE|AUTO_COMPACTION_RETENTION|BACKUP_AMBIENT_CREDENTIALS|BACKUP_CA_FILE|BACKUP_CREDENTIALS|BACKUP_ENDPOINT|BACKUP_INTERVAL|BACKUP_KEY_FILE|BACKUP_REGION|BACKUP_RETENTION|BACKUP_URL|CONSOLE|QUOTA_BACKEND_BYTES|LOG_FORMAT|MANAGED)$)'))"
               extraVolumes:
                 description: Additional volumes of the members' pods.
                 items:
@@ -4865,6 +5107,14 @@ spec:
                 (!has(self.sidecars) || self.sidecars.all(c, c.name != 'quorate')) &&
                 (!has(self.initContainers) || self.initContainers.all(c, c.name != 'quorate' &&
                 (!has(self.sidecars) || self.sidecars.all(s, s.name != c.name))))
+            - message: spec.backup reserves the volume names that start with quorate-backup-
+              rule: "!(has(self.backup) && has(self.backup.url)) || !has(self.extraVolumes) || self.extraVolumes.all(v, !v.volume.name.startsWith('quorate-backup-'))"
+            - message: >-
+                spec.backup.url and spec.bootstrap.restore need a spec.version above 0.1.0;
+                raise it
+              rule: >-
+                self.version != '0.1.0' || !((has(self.backup) && has(self.backup.url)) ||
+                (has(self.bootstrap) && has(self.bootstrap.restore)))
           status:
             default:
               observedGeneration: -1
@@ -4893,6 +5143,98 @@ spec:
                 - message
                 - until
                 type: object
+              backup:
+                description: The archive, as the leader last reported it.
+                nullable: true
+                properties:
+                  firstRevision:
+                    description: Oldest revision of the timeline that can be restored.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  firstTime:
+                    description: Earliest time of the timeline that can be restored.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  gap:
+                    description: Why this timeline does not continue the one before it.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  health:
+                    description: |-
+                      State of the uploads: `Ready`, `NoBase`, `Lagging`, `Denied`, `Unreachable` or
+                      `Misconfigured`.
+                    maxLength: 32
+                    nullable: true
+                    type: string
+                  lastBaseTime:
+                    description: Time of the latest base, which is a full copy of the data.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  lastRevision:
+                    description: Latest archived revision.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  lastTime:
+                    description: Latest archived time.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  problem:
+                    description: Why the uploads fail or lag.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  timeline:
+                    description: Timeline that the cluster writes.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  updateTime:
+                    description: >-
+                      Time at which these fields last changed. Revisions and times change at most
+                      once a minute.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  url:
+                    description: URL of the archive.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  verification:
+                    description: >-
+                      Scheduled verification. Present from just before its CronJob is created until
+                      it is deleted.
+                    nullable: true
+                    properties:
+                      creationTime:
+                        description: Time at which the CronJob was created.
+                        format: date-time
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      failure:
+                        description: Why the last scheduled verification failed. A later success clears it.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      lastSuccessTime:
+                        description: Time at which the last successful verification finished.
+                        format: date-time
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                    type: object
+                type: object
               bootstrap:
                 description: Progress of the creation of the cluster.
                 nullable: true
@@ -4913,6 +5255,9 @@ spec:
                     maxLength: 128
                     nullable: true
                     type: string
+                  fromBackup:
+                    description: Whether the cluster is created by `spec.bootstrap.restore`.
+                    type: boolean
                   incarnation:
                     description: Number of volumes that the ordinal has had.
                     minimum: 0.0
@@ -4925,6 +5270,27 @@ spec:
                     description: Ordinal of the first member.
                     minimum: 0.0
                     type: integer
+                  restored:
+                    description: Restored data with which the cluster was created.
+                    nullable: true
+                    properties:
+                      revision:
+                        description: Revision of the data in the source cluster.
+                        format: int64
+                        nullable: true
+                        type: integer
+                      time:
+                        description: Time of the data. A snapshot file has none.
+                        format: date-time
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                      timeline:
+                        description: Timeline of the archive that the data comes from.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                    type: object
                   state:
                     description: "`Pending`, `Issued` or `Done`."
                     maxLength: 16
@@ -5454,6 +5820,50 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              restore:
+                description: >-
+                  The restore that creates the cluster. It stays after the cluster has been
+                  created.
+                nullable: true
+                properties:
+                  progress:
+                    description: Downloaded share of the data in percent, while the state is `Running`.
+                    maximum: 255.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  revision:
+                    description: Revision of the data in the source cluster.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  state:
+                    default: Pending
+                    description: |-
+                      `Pending`, `Running`, `Following` (a standby), `Failed`, `Restored`, or `Empty` if the
+                      archive was empty. Default: `Pending`.
+                    maxLength: 16
+                    type: string
+                  time:
+                    description: Time of the data. A snapshot file has none.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  timeline:
+                    description: Timeline of the archive that the data comes from.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  updateTime:
+                    description: >-
+                      Time at which these fields last changed. For a standby, that is at most once a
+                      minute.
+                    format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                type: object
               selector:
                 description: Label selector of the members' pods.
                 maxLength: 512
@@ -5548,8 +5958,10 @@ spec:
             !has(self.status.version) || !has(self.status.version.feature) ||
             (self.spec.version.split('.')[0] == self.status.version.feature.split('.')[0] &&
             int(self.spec.version.split('.')[1]) - int(self.status.version.feature.split('.')[1]) in [0, 1])
-        - message: bootstrap cannot be changed once the cluster exists
-          rule: "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)"
+        - message: >-
+            bootstrap cannot be changed once the cluster exists; to restore a backup,
+            create another KvCluster
+          rule: "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))"
         - message: spec.clientSecrets names one of the operator's own Secrets; choose another name
           optionalOldSelf: true
           rule: >-
@@ -5557,6 +5969,10 @@ spec:
             self.spec.clientSecrets.all(s, s.format == 'ClusterAPI' ||
             ['peer-ca','peer-tls','client-ca','client-tls','client-credentials'].all(own, !s.name.endsWith('-' + own) ||
             s.name.substring(0, size(s.name) - size(own) - 1) != self.metadata.name))
+        - message: >-
+            spec.bootstrap.restore cannot be removed before the cluster exists; to start
+            empty, delete the KvCluster and its PVC
+          rule: "!has(oldSelf.spec.bootstrap) || !has(oldSelf.spec.bootstrap.restore) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.restore)) || !has(self.status) || !has(self.status.bootstrap) || self.status.bootstrap.state == 'Done'"
     selectableFields:
     - jsonPath: .spec.version
     served: true

@@ -49,6 +49,11 @@ impl Desired {
         self.once.iter().any(|request| request.asks == wanted)
     }
 
+    pub fn asks_to_force_promotion(&self, cluster: ClusterUuid) -> bool {
+        let wanted = Asks::ForcePromotion(cluster);
+        self.once.iter().any(|request| request.asks == wanted)
+    }
+
     pub fn asks_to_abort(&self, id: &str) -> bool {
         let mut all = self.once.iter();
         all.any(|request| request.asks == Asks::Abort && request.text == id)
@@ -71,6 +76,9 @@ pub enum Asks {
     Lead(Slot),
     /// Abort the operation whose ID is the text.
     Abort,
+    /// Promote this standby with the data that it has. The UUID keeps a request that stays in a
+    /// manifest from affecting a later restore.
+    ForcePromotion(ClusterUuid),
 }
 
 /// How a cluster that does not exist yet comes to be.
@@ -79,6 +87,16 @@ pub enum Bootstrap {
     New,
     /// From the volumes of an earlier cluster. `None` accepts whichever cluster they hold.
     Adopt(Option<ClusterUuid>),
+    Restore(Restore),
+}
+
+/// The part of a restore that the planner acts on. The platform passes the rest to the node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Restore {
+    /// Remain a standby.
+    pub follow: bool,
+    /// An empty archive leads to an empty cluster.
+    pub allow_empty: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -223,6 +223,17 @@ impl UnixMs {
     pub fn plus(self, ms: i64) -> UnixMs {
         UnixMs(self.0.saturating_add(ms))
     }
+
+    /// Returns the time as the status stores it, so that it can be compared with a stored one.
+    pub fn floor_to_second(self) -> UnixMs {
+        UnixMs(self.0 - self.0.rem_euclid(1_000))
+    }
+}
+
+impl fmt::Display for UnixMs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Time::from(self.floor_to_second()).0.fmt(f)
+    }
 }
 
 #[cfg(test)]

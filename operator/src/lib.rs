@@ -48,8 +48,9 @@ mod validate;
 
 pub use certificates::{Authority, ClusterNames, Holder, Issued, Use};
 pub use crd::{
-    ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER, ANNOTATION_RESTARTED_AT,
-    ANNOTATION_TRANSFER_LEADER, ConditionStatus, KvClusterStatus, MemberStatus, crd_yaml,
+    ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
+    ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, ConditionStatus, KvClusterStatus,
+    MemberStatus, crd_yaml,
 };
 pub use manifest::validated;
 pub use platform::local;

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::certificates::Encryption;
+use crate::crd::{BackupStatus, RestoreState, VerificationStatus};
 use crate::ids::{
     ClusterId, ClusterUuid, DirectoryId, MemberId, ObjectUid, Slot, SlotUid, UnixMs, VolumeUid,
 };
-use crate::record::Record;
+use crate::record::{Record, RestorePoint};
 pub use crate::seen::Seen;
 
 /// Everything one pass saw, and what the pass may use up: the time and fresh random numbers.
@@ -33,13 +34,15 @@ pub struct Observed {
     pub membership: Seen<MembershipView>,
     /// Names of the other objects (services, certificates…) whose live content differs from what
     /// the spec renders to, in the order in which they are to be applied; the set's template only
-    /// when nothing else does, because its pods are to find what it names.
+    /// when nothing that its pods need does.
     pub objects_due: Seen<Vec<String>>,
     /// The budget that keeps drains from stopping too many members is not what the size asks for.
     pub budget_due: bool,
     /// The certificates of ports that are to be encrypted.
     pub encryption: Encryption,
     pub auth: AuthView,
+    pub restore: RestoreSource,
+    pub verification: Seen<Verification>,
     pub now: UnixMs,
     pub entropy: Entropy,
 }
@@ -75,6 +78,27 @@ pub enum AuthView {
     PasswordMissing(String),
     /// What is to be changed, in a member's words: "add user ada".
     Differences(Seen<Vec<String>>),
+}
+
+/// The request that `spec.bootstrap.restore` and its Secrets amount to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RestoreSource {
+    /// The spec has no restore, or the cluster exists.
+    Unused,
+    /// A Secret is missing or incomplete; the text names it.
+    SecretMissing(String),
+    /// The digest of the request. The platform keeps the content.
+    Digest(Seen<String>),
+}
+
+/// The scheduled verification of the archive.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verification {
+    /// It is not wanted and nothing of it exists, or the platform runs none.
+    Off,
+    Idle(VerificationStatus),
+    /// A run is in progress, which hides the outcome of the one before it.
+    Running(VerificationStatus),
 }
 
 /// Random numbers a pass may use up. They come from outside so that the planner has none.
@@ -285,6 +309,23 @@ pub struct NodeView {
     pub certificates: BTreeMap<String, PortCertificate>,
     /// Why it refuses writes that add data; `None` while it does not.
     pub shortage: Option<Shortage>,
+    /// The state of the archive. Only a leader that has read the archive reports it.
+    pub backup: Option<BackupStatus>,
+    /// `None` unless this process has received a restore request.
+    pub restore: Option<RestoreView>,
+}
+
+/// The progress of a restore, as the node reports it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RestoreView {
+    /// Identifies the request that this describes.
+    pub token: String,
+    pub state: RestoreState,
+    pub problem: Option<String>,
+    pub percent: Option<u8>,
+    /// Identifies the data in the directory exactly.
+    pub position: String,
+    pub point: RestorePoint,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

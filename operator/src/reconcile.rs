@@ -149,10 +149,13 @@ impl<E> Pass<E> {
             .plan
             .as_ref()
             .map_or(Requeue::Refused, |plan| plan.requeue);
-        // What a member says of itself wakes nobody: while one is not ready, or has not taken its
-        // new certificates, it is asked again soon.
+        // What a member says of itself wakes nobody: while one is not ready, has not taken its
+        // new certificates or uploads the first base, it is asked again soon.
         let waits = |condition: &ConditionStatus| {
-            condition.type_ == "TLSReady" && condition.reason == "WaitingForMember"
+            matches!(
+                (condition.type_.as_str(), condition.reason.as_str()),
+                ("TLSReady", "WaitingForMember") | ("Ready", "BackupPending")
+            )
         };
         let unready = self.status.members.iter().any(|member| !member.ready)
             || self.status.conditions.iter().any(waits);

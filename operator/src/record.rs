@@ -134,6 +134,34 @@ pub struct BootstrapRecord {
     /// Time at which the cluster was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<UnixMs>,
+    /// Whether the cluster is created by `spec.bootstrap.restore`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_backup: bool,
+    /// Restored data with which the cluster was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<RestorePoint>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RestorePoint {
+    /// Timeline of the archive that the data comes from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<String>,
+    /// Revision of the data in the source cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
+    /// Time of the data. A snapshot file has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<UnixMs>,
+}
+
+/// As in "revision 42 of 2026-01-31T14:30:00Z".
+impl std::fmt::Display for RestorePoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "revision {}", self.revision.unwrap_or(0))?;
+        self.time.map_or(Ok(()), |time| write!(f, " of {time}"))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

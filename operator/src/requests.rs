@@ -4,8 +4,8 @@
 //! correct syntax.
 
 use crate::crd::{
-    ANNOTATION_ABORT_OPERATION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
-    ANNOTATION_TRANSFER_LEADER,
+    ANNOTATION_ABORT_OPERATION, ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM,
+    ANNOTATION_REPLACE_MEMBER, ANNOTATION_TRANSFER_LEADER,
 };
 use crate::desired::{Asks, Once, RecoverRequest, ReplaceRequest};
 use crate::ids::{MemberId, Slot};
@@ -33,6 +33,11 @@ const KINDS: &[(&str, Read, &str)] = &[
         ANNOTATION_ABORT_OPERATION,
         abort,
         "the ID in status.operation",
+    ),
+    (
+        ANNOTATION_FORCE_PROMOTION,
+        force_promotion,
+        "the UUID in status.clusterUUID",
     ),
 ];
 
@@ -82,6 +87,10 @@ fn transfer(text: &str) -> Option<Asks> {
 
 fn abort(text: &str) -> Option<Asks> {
     (!text.is_empty()).then_some(Asks::Abort)
+}
+
+fn force_promotion(text: &str) -> Option<Asks> {
+    text.parse().ok().map(Asks::ForcePromotion)
 }
 
 /// `from=<ordinal>|auto,epoch=<n>[,force=true]`

@@ -6,15 +6,16 @@
 //! operation from ever finishing.
 
 mod auth;
+mod backup;
 mod flags;
 mod network;
 mod pods;
 mod tls;
 
 use crate::crd::{
-    ANNOTATION_RECOVER_QUORUM, BootstrapSpec, KvCluster, KvClusterSpec, NAME_LENGTH_MAX, NO_BACKUP,
-    NO_RESTORE, QUOTA_BYTES_MIN, REPLICAS_MAX, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN,
-    TlsMode, UpdateStrategy,
+    ANNOTATION_RECOVER_QUORUM, BootstrapSpec, KvCluster, KvClusterSpec, NAME_LENGTH_MAX,
+    QUOTA_BYTES_MIN, REPLICAS_MAX, RepairAction, RetentionPolicy, STORAGE_BYTES_MIN, TlsMode,
+    UpdateStrategy,
 };
 use crate::desired::{Bootstrap, Desired, Repair, RepairPolicy, VolumePolicy};
 use crate::ids::ClusterUuid;
@@ -87,7 +88,8 @@ pub fn validate(
     auth::check_client_secrets(&name, spec, &mut found);
     tls::check_certificates(resource, record, &mut found);
     network::check(spec, &mut found);
-    check_unavailable(spec, &mut found);
+    backup::check(spec, &mut found);
+    check_deprecated(spec, &mut found);
     let repair = repair(spec, &mut found);
     let annotations = resource.metadata.annotations.clone().unwrap_or_default();
     let (once, ignored) = requests::once(&annotations);
@@ -262,13 +264,12 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             new: Some(_),
             restore: None,
             adopt: None,
-        }
-        // Refused on its own account.
-        | BootstrapSpec {
-            new: None,
-            restore: Some(_),
-            adopt: None,
         } => Bootstrap::New,
+        BootstrapSpec {
+            new: None,
+            restore: Some(restore),
+            adopt: None,
+        } => Bootstrap::Restore(backup::restore(restore, found)),
         BootstrapSpec {
             new: None,
             restore: None,
@@ -303,7 +304,7 @@ fn bootstrap(spec: Option<&BootstrapSpec>, record: &Record, found: &mut Findings
             }
         }
         _ => {
-            found.refuse(path, "set exactly one of new, adopt");
+            found.refuse(path, "set exactly one of new, adopt, restore");
             Bootstrap::New
         }
     }
@@ -379,22 +380,7 @@ fn check_texts(spec: &KvClusterSpec, found: &mut Findings) {
     }
 }
 
-/// What this version does not do is refused: nobody is to rely on it.
-fn check_unavailable(spec: &KvClusterSpec, found: &mut Findings) {
-    let restore = spec
-        .bootstrap
-        .as_ref()
-        .and_then(|spec| spec.restore.as_ref());
-    if restore.is_some() {
-        found.refuse("spec.bootstrap.restore", NO_RESTORE);
-    }
-    match &spec.backup {
-        Some(backup) if backup.schedule.is_some() || backup.on_delete == Some(true) => {
-            found.refuse("spec.backup", NO_BACKUP);
-        }
-        Some(_) => found.warn("spec.backup has no effect in this version; remove the field"),
-        None => {}
-    }
+fn check_deprecated(spec: &KvClusterSpec, found: &mut Findings) {
     if spec.monitoring.is_some() {
         found.warn(
             "spec.monitoring is deprecated and ignored; remove the field, and set metrics.podMonitor \

@@ -28,6 +28,7 @@ tests:
             - {apiGroups: [''], resources: [events], verbs: [list]}
             - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete]}
             - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, watch, create, patch, delete]}
+            - {apiGroups: [batch], resources: [cronjobs], verbs: [get, create, patch, delete]}
             - {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
             - {apiGroups: [cert-manager.io], resources: [certificates], verbs: [get, create, patch, delete]}
   - it: keeps to the namespaces it is given

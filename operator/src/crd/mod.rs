@@ -9,6 +9,9 @@
 
 mod access;
 mod auth;
+mod backup;
+pub mod backup_rules;
+mod backup_status;
 mod operation;
 mod reserved;
 mod rules;
@@ -19,7 +22,9 @@ mod workload;
 
 pub use access::*;
 pub use auth::*;
-pub use rules::{HOST_NAME, NO_BACKUP, NO_RESTORE, OWN_FOLDERS, TLS_OFF, TLS_ON};
+pub use backup::*;
+pub use backup_status::*;
+pub use rules::{HOST_NAME, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;
 pub use status::*;
@@ -37,6 +42,8 @@ pub const ANNOTATION_ABORT_OPERATION: &str = "quorate.dev/abort-operation";
 pub const ANNOTATION_TRANSFER_LEADER: &str = "quorate.dev/transfer-leader";
 /// Annotation: recover from a lost quorum, `from=<ordinal>|auto,epoch=<n>[,force=true]`.
 pub const ANNOTATION_RECOVER_QUORUM: &str = "quorate.dev/recover-quorum";
+/// Annotation: promote a standby without contacting the bucket; the cluster's UUID.
+pub const ANNOTATION_FORCE_PROMOTION: &str = "quorate.dev/force-promotion";
 /// Annotation: restart all pods, one by one; an RFC 3339 time.
 pub const ANNOTATION_RESTARTED_AT: &str = "quorate.dev/restarted-at";
 /// Annotation: renew a certificate or a CA, `leaf|ca,token=<any>[,grace=<duration>]`.
@@ -103,13 +110,23 @@ pub const RESERVED_CONFIG: [&str; 27] = [
     "trusted-ca-file",
 ];
 /// Settings of the node that a field of the spec is for, and which.
-pub const CONFIG_WITH_FIELD: [(&str, &str); 4] = [
+pub const CONFIG_WITH_FIELD: [(&str, &str); 13] = [
     ("auto-compaction-mode", "spec.autoCompaction.mode"),
     ("auto-compaction-retention", "spec.autoCompaction.retention"),
+    ("backup-ambient-credentials", "spec.backup.credentials"),
+    ("backup-ca-file", "spec.backup.caSecretName"),
+    ("backup-credentials", "spec.backup.credentials"),
+    ("backup-endpoint", "spec.backup.endpoint"),
+    ("backup-interval", "spec.backup.interval"),
+    ("backup-key-file", "spec.backup.encryption"),
+    ("backup-region", "spec.backup.region"),
+    ("backup-retention", "spec.backup.retention"),
+    ("backup-url", "spec.backup.url"),
     ("console", "spec.console"),
     ("quota-backend-bytes", "spec.quotaBackendBytes"),
 ];
-/// The longest name of a cluster: revision labels of its pods add 18 characters.
+/// The longest name of a cluster: revision labels of its pods add 18 characters, and the name of
+/// its CronJob adds 7 and can have 52.
 pub const NAME_LENGTH_MAX: usize = 45;
 /// The most voting members: beyond, each write costs more than a further failure saves.
 pub const REPLICAS_MAX: u32 = 7;

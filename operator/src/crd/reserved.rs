@@ -8,7 +8,7 @@ use super::{
 };
 
 /// A rule, and the path of the schema node that it applies to.
-pub(super) struct Reserved {
+pub(super) struct BuiltRule {
     pub path: &'static [&'static str],
     pub rule: String,
     pub message: String,
@@ -19,12 +19,12 @@ fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     format!("[{}]", Vec::from_iter(quoted).join(","))
 }
 
-pub(super) fn rules() -> Vec<Reserved> {
+pub(super) fn rules() -> Vec<BuiltRule> {
     let mut rules = metadata();
     rules.extend(flags());
     let secrets = list(OWN_SECRETS);
     rules.extend([
-        Reserved {
+        BuiltRule {
             path: &["spec", "extraVolumes"],
             rule: format!(
                 "self.all(v, !(v.volume.name in {}) && self.exists_one(w, w.volume.name == \
@@ -36,7 +36,7 @@ pub(super) fn rules() -> Vec<Reserved> {
                 RESERVED_VOLUMES.join(", ")
             ),
         },
-        Reserved {
+        BuiltRule {
             path: &["spec"],
             rule: format!(
                 "(!has(self.sidecars) || self.sidecars.all(c, c.name != '{MEMBER_CONTAINER}')) && \
@@ -48,7 +48,7 @@ pub(super) fn rules() -> Vec<Reserved> {
                 "each init container and sidecar needs a unique name other than {MEMBER_CONTAINER}"
             ),
         },
-        Reserved {
+        BuiltRule {
             path: &[],
             rule: format!(
                 "oldSelf.hasValue() || !has(self.spec.clientSecrets) || \
@@ -64,7 +64,7 @@ pub(super) fn rules() -> Vec<Reserved> {
     rules
 }
 
-fn metadata() -> Vec<Reserved> {
+fn metadata() -> Vec<BuiltRule> {
     let labels: [&[&str]; 3] = [
         &["spec", "podMetadata", "labels"],
         &["spec", "service", "labels"],
@@ -75,7 +75,7 @@ fn metadata() -> Vec<Reserved> {
         &["spec", "storage", "annotations"],
     ];
     let prefix = format!("!k.startsWith('{RESERVED_PREFIX}')");
-    let labels = labels.map(|path| Reserved {
+    let labels = labels.map(|path| BuiltRule {
         path,
         rule: format!("self.all(k, {prefix} && !(k in {}))", list(RESERVED_LABELS)),
         message: format!(
@@ -83,7 +83,7 @@ fn metadata() -> Vec<Reserved> {
             RESERVED_LABELS.join(", ")
         ),
     });
-    let annotations = annotations.map(|path| Reserved {
+    let annotations = annotations.map(|path| BuiltRule {
         path,
         rule: format!("self.all(k, {prefix})"),
         message: format!("the operator reserves the prefix {RESERVED_PREFIX}"),
@@ -91,7 +91,7 @@ fn metadata() -> Vec<Reserved> {
     labels.into_iter().chain(annotations).collect()
 }
 
-fn flags() -> [Reserved; 3] {
+fn flags() -> [BuiltRule; 3] {
     let with_field = CONFIG_WITH_FIELD.map(|(flag, _)| flag);
     let in_config = |flags: &[&str]| {
         let flags = flags.join("|");
@@ -100,18 +100,19 @@ fn flags() -> [Reserved; 3] {
     let flags = [&RESERVED_CONFIG[..], &with_field, &GIVEN_FLAGS].concat();
     let variables = flags.join("|").to_uppercase().replace('-', "_");
     [
-        Reserved {
+        BuiltRule {
             path: &["spec", "config"],
             rule: in_config(&RESERVED_CONFIG),
             message: "contains a flag that is set by the operator; remove it".to_owned(),
         },
-        Reserved {
+        BuiltRule {
             path: &["spec", "config"],
             rule: in_config(&with_field),
-            message: "use spec.autoCompaction and spec.quotaBackendBytes, and spec.console"
+            message: "use spec.autoCompaction, spec.quotaBackendBytes, spec.console or \
+                      spec.backup"
                 .to_owned(),
         },
-        Reserved {
+        BuiltRule {
             path: &["spec", "env"],
             rule: format!(
                 "!self.exists(v, v.name.matches('^(POD_NAME$|QUORATE_|ETCD_(EXPERIMENTAL_)?({variables})$)'))"

@@ -21,13 +21,6 @@ const fn rule(path: &'static [&'static str], rule: &'static str, message: &'stat
     }
 }
 
-/// What this version does not do, and what to do instead.
-pub const NO_BACKUP: &str = "not available in this version; remove it, and take backups with `kubectl quorate snapshot save FILE`";
-pub const NO_RESTORE: &str =
-    "not available in this version; create the cluster with spec.bootstrap.new and write the data";
-/// Accepts no value.
-const NEVER: &str = "false";
-
 /// A DNS name, which may start with a wildcard. Its last label has a letter, unlike an IP address.
 pub const HOST_NAME: &str =
     "^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$";
@@ -78,10 +71,12 @@ pub(super) const RULES: &[CelRule] = &[
         "spec.version must be the feature version or the next minor version; upgrade one minor at a time",
     ),
     // While no cluster is on record its volumes may be taken over, and afterwards nobody reads it.
+    // A pending restore can be corrected. Later, `restore` only prepares the manifest for the next
+    // disaster, so a change that looks like a request to restore this cluster is rejected.
     rule(
         &[],
-        "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)",
-        "bootstrap cannot be changed once the cluster exists",
+        "!has(self.spec.bootstrap) || !has(self.status) || !has(self.status.clusterUUID) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap) || (has(self.spec.bootstrap.restore) && has(self.status.bootstrap) && (self.status.bootstrap.state == 'Pending' ? has(self.status.bootstrap.fromBackup) : self.status.bootstrap.state == 'Done' && !has(self.spec.bootstrap.restore.at) && !has(self.spec.bootstrap.restore.timeline) && !self.spec.bootstrap.restore.follow && (has(self.status.bootstrap.fromBackup) || self.spec.bootstrap.restore.ifEmpty == 'New')))",
+        "bootstrap cannot be changed once the cluster exists; to restore a backup, create another KvCluster",
     ),
     rule(
         &["spec"],
@@ -91,9 +86,8 @@ pub(super) const RULES: &[CelRule] = &[
     rule(
         &["spec", "bootstrap"],
         "[has(self.new), has(self.restore), has(self.adopt)].filter(x, x).size() == 1",
-        "set exactly one of new, adopt",
+        "set exactly one of new, adopt, restore",
     ),
-    rule(&["spec", "bootstrap", "restore"], NEVER, NO_RESTORE),
     rule(
         &["spec", "storage"],
         "has(self.accessMode) == has(oldSelf.accessMode) && (!has(self.accessMode) || self.accessMode == oldSelf.accessMode)",
@@ -134,11 +128,6 @@ pub(super) const RULES: &[CelRule] = &[
         &["spec"],
         "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'",
         "clientSecrets needs tls.client.mode OperatorManaged",
-    ),
-    rule(
-        &["spec", "backup"],
-        "!has(self.schedule) && !(has(self.onDelete) && self.onDelete)",
-        NO_BACKUP,
     ),
     rule(
         &["spec", "service"],

@@ -11,9 +11,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
-use super::reserved;
 use super::rules::{LIST_MAPS, RULES};
 use super::spec::KvCluster;
+use super::{backup_rules, reserved};
 
 /// Bounds of what has none of its own.
 const ITEMS_MAX: u64 = 64;
@@ -62,7 +62,7 @@ pub fn crd() -> Result<Value, serde_json::Error> {
         for rule in RULES {
             add_rule(schema, rule.path, rule.rule, rule.message);
         }
-        for rule in reserved::rules() {
+        for rule in reserved::rules().into_iter().chain(backup_rules::rules()) {
             add_rule(schema, rule.path, &rule.rule, &rule.message);
         }
         for list in ["initContainers", "sidecars"] {
@@ -215,7 +215,7 @@ mod tests {
                 rule.path
             );
         }
-        for rule in reserved::rules() {
+        for rule in reserved::rules().into_iter().chain(backup_rules::rules()) {
             assert!(descend(schema, rule.path).is_some(), "{:?}", rule.path);
         }
         for (path, _) in LIST_MAPS {

@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{ClientSecretSpec, ConsoleMode, NetworkPolicySpec, ServiceSpec, TlsSpec};
 use super::auth::AuthSpec;
+use super::backup::{BackupSpec, RestoreSpec};
 use super::schema;
 use super::status::KvClusterStatus;
 use super::workload::{
@@ -105,8 +106,8 @@ pub struct KvClusterSpec {
     /// Container image of the members.
     #[serde(default)]
     pub image: ImageSpec,
-    /// How the cluster is created. Exactly one field must be set. Immutable once the cluster
-    /// exists. Default: `new`.
+    /// How the cluster is created. Exactly one field must be set. It has no effect once the
+    /// cluster exists. Default: `new`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<BootstrapSpec>,
     /// Volumes of the members.
@@ -213,7 +214,8 @@ pub struct KvClusterSpec {
     /// clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitoring: Option<Unavailable>,
-    /// Scheduled backups. Not available in this version: a spec that requests a backup is rejected.
+    /// Continuous backup to object storage. It is on if `url` is set. A change of any field but
+    /// `verifySchedule` is a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
     /// Suspend the operator for this cluster. It still updates the status, and deletes the cluster
@@ -254,9 +256,10 @@ pub struct BootstrapSpec {
     /// Create a new, empty cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new: Option<NewSpec>,
-    /// Create the cluster from a backup. Not available in this version.
+    /// Create the cluster from a backup, or run a standby. It can be corrected while
+    /// `status.bootstrap.state` is `Pending`, and is ignored once the cluster exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore: Option<Unavailable>,
+    pub restore: Option<RestoreSpec>,
     /// Create the cluster from the retained volumes of a deleted one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt: Option<AdoptSpec>,
@@ -265,20 +268,6 @@ pub struct BootstrapSpec {
 /// A new, empty cluster. It has no fields.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct NewSpec {}
-
-/// Backup settings. The first release stored defaults for them in every object.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
-pub struct BackupSpec {
-    /// Cron schedule. Not available in this version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 128))]
-    pub schedule: Option<String>,
-    /// Back up before the cluster is deleted. Not available in this version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_delete: Option<bool>,
-}
 
 /// A section whose fields this version does not read.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

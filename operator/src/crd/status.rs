@@ -8,6 +8,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::backup_status::{BackupStatus, RestoreStatus};
 pub use super::operation::OperationStatus;
 use crate::ids::{ClusterId, ClusterUuid, MemberId, Slot, UnixMs};
 use crate::record::{Backoff, BootstrapRecord, LastMember, PastRequest, Record, Recovery};
@@ -86,6 +87,12 @@ pub struct KvClusterStatus {
     /// Certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificatesStatus>,
+    /// The archive, as the leader last reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+    /// The restore that creates the cluster. It stays after the cluster has been created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
     /// Latest requests by annotation that were carried out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]

@@ -16,7 +16,7 @@ use quorate_api::text::excerpt;
 use quorate_api::yaml;
 use serde_saphyr::Location;
 
-use crate::crd::{API_VERSION, AuthSpec, KIND, KvCluster, schema};
+use crate::crd::{API_VERSION, KIND, KvCluster, schema};
 use crate::desired::Desired;
 use crate::manifest::check::check;
 use crate::manifest::tree::{Node, Tree};
@@ -134,13 +134,18 @@ pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
         .map_err(|error| ManifestError::at(file, location, "", error.to_string()))
 }
 
-/// Those Secrets of a manifest that `spec.auth` of its cluster names. An error quotes no value.
-pub fn secrets(text: &str, cluster: &KvCluster) -> Result<BTreeMap<String, Secret>, String> {
+/// Returns the Secrets with these names in the cluster's namespace. An error quotes no value.
+pub fn secrets<'a>(
+    text: &str,
+    cluster: &KvCluster,
+    names: impl IntoIterator<Item = &'a String>,
+) -> Result<BTreeMap<String, Secret>, String> {
+    let names = Vec::from_iter(names);
     let documents = documents(text).map_err(|_| "The manifest is not valid YAML.")?;
     let mut secrets = BTreeMap::new();
     for document in documents {
         let metadata = |field| document.field("metadata")?.field(field)?.text();
-        let mut named = cluster.spec.auth.iter().flat_map(AuthSpec::secret_names);
+        let mut named = names.iter().copied();
         let name = named.find(|name| metadata("name") == Some(name));
         let namespaces = metadata("namespace").zip(cluster.metadata.namespace.as_deref());
         let is_ours = document.field("kind").and_then(Tree::text) == Some("Secret")

@@ -6,6 +6,7 @@
 //! starting.
 
 use super::{Facts, Latch, Note, Reason, Step, note};
+use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
 use crate::observed::{NodeState, Seen, Stamp};
 use crate::record::{BootstrapRecord, BootstrapState};
@@ -68,6 +69,8 @@ pub(super) fn finish(facts: &Facts, cluster_uuid: ClusterUuid) -> Result<Step, N
             volume: None,
             directory: None,
             completed_at: Some(facts.observed.now),
+            from_backup: false,
+            restored: None,
         },
         cluster_id: membership.cluster_id,
         epoch: membership.epoch,
@@ -107,11 +110,15 @@ fn start(facts: &Facts, why: &str) -> Result<Step, Note> {
 pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
     let object = &facts.observed.object;
     let name = &object.name;
+    let (replaced, otherwise) = match facts.desired.bootstrap {
+        Bootstrap::Restore(_) => ("restore", "restore the backup"),
+        Bootstrap::New | Bootstrap::Adopt(_) => ("new", "start empty"),
+    };
     let Some(namespace) = &object.namespace else {
         let adopt = theirs.map_or_else(String::new, |uuid| format!("clusterUUID: {uuid}"));
         return format!(
             "To adopt the data, add this to the manifest under spec: bootstrap: {{adopt: \
-             {{{adopt}}}}}. To start empty, move the data elsewhere."
+             {{{adopt}}}}}. To {otherwise}, move the data elsewhere."
         );
     };
     let adopt = theirs.map_or_else(String::new, |uuid| format!("\"clusterUUID\":\"{uuid}\""));
@@ -119,7 +126,7 @@ pub(super) fn choice(facts: &Facts, theirs: Option<ClusterUuid>) -> String {
     let claims = Vec::from_iter(volumes.filter_map(|(_, it)| it.name.as_deref())).join(" ");
     format!(
         "To adopt the data: kubectl -n {namespace} patch kvc {name} --type=merge -p \
-         '{{\"spec\":{{\"bootstrap\":{{\"new\":null,\"adopt\":{{{adopt}}}}}}}}}'. To start empty \
-         and lose the data: kubectl -n {namespace} delete pvc {claims}."
+         '{{\"spec\":{{\"bootstrap\":{{\"{replaced}\":null,\"adopt\":{{{adopt}}}}}}}}}'. To \
+         {otherwise} and lose the data: kubectl -n {namespace} delete pvc {claims}."
     )
 }

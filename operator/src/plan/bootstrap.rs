@@ -1,24 +1,26 @@
-//! Creates a cluster, or delegates to `adopt` if its data already exists.
+//! Creates a cluster, or delegates to `adopt` if its data already exists. `restore`
+//! provides the data of a cluster that is created from a backup.
 //!
 //! The planner sends exactly one bootstrap request, after it has recorded the target volume and
 //! data directory. If it later finds a different directory there, it cannot know whether the first
 //! one acknowledged writes. It then stops and leaves the decision to the user.
 
+use super::restore::{self, Data};
 use super::{Decision, Facts, Latch, Note, Reason, Step, Verdict, adopt, note};
 use crate::desired::Bootstrap;
 use crate::ids::{ClusterUuid, Slot};
 use crate::observed::{LifeState, MembershipView, NodeState, NodeView, Seen, VolumeView};
 use crate::record::{BootstrapRecord, BootstrapState};
 
-const FIRST: Slot = Slot(0);
+pub(super) const FIRST: Slot = Slot(0);
 
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if facts.observed.record.is_bootstrapped() {
         return Decision::Pass;
     }
-    match next(facts) {
-        Ok(step) => Decision::Act(step),
-        Err(note) => Decision::Wait(note),
+    match restore::upkeep(facts) {
+        Decision::Pass => next(facts).map_or_else(Decision::Wait, Decision::Act),
+        decision => decision,
     }
 }
 
@@ -51,7 +53,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     }
     let node = node(facts, volume)?;
     match &node.state {
-        NodeState::Unjoined => instruct(cluster_uuid, latch, volume, node),
+        NodeState::Unjoined => instruct(facts, cluster_uuid, latch, volume, node),
         NodeState::Joined { member, .. } if *member == latch.member => {
             verify(facts, cluster_uuid, latch)
         }
@@ -101,6 +103,8 @@ fn begin(facts: &Facts) -> Result<Step, Note> {
             volume: None,
             directory: None,
             completed_at: None,
+            from_backup: matches!(facts.desired.bootstrap, Bootstrap::Restore(_)),
+            restored: None,
         },
     }))
 }
@@ -176,28 +180,40 @@ fn node<'a>(facts: &Facts<'a>, volume: &VolumeView) -> Result<&'a NodeView, Note
     }
 }
 
-/// Writes down whom the instruction is for, then sends it.
+/// Waits for the data, records the target of the instruction, and then sends it.
 fn instruct(
+    facts: &Facts,
     cluster_uuid: ClusterUuid,
     latch: &BootstrapRecord,
     volume: &VolumeView,
     node: &NodeView,
 ) -> Result<Step, Note> {
-    if latch.state == BootstrapState::Pending {
+    let issued = latch.state == BootstrapState::Issued;
+    if issued && latch.directory != node.directory {
+        return Err(lost("its data directory was replaced"));
+    }
+    let restored = match restore::data(facts, latch, node)? {
+        Data::Needs(step) => return Ok(step),
+        Data::Restored(restored) => Some(restored),
+        Data::Empty => None,
+    };
+    // A restore that was repeated after a restart may have reached a later point.
+    let point = restored.map(|it| it.point.clone());
+    if !issued || latch.restored != point {
         return Ok(Step::Latch(Latch::Issued(BootstrapRecord {
             state: BootstrapState::Issued,
             volume: Some(volume.uid.clone()),
             directory: node.directory.clone(),
+            from_backup: latch.from_backup || point.is_some(),
+            restored: point,
             ..latch.clone()
         })));
-    }
-    if latch.directory != node.directory {
-        return Err(lost("its data directory was replaced"));
     }
     Ok(Step::Bootstrap {
         slot: FIRST,
         cluster_uuid,
         member: latch.member,
+        restored: restored.map(|it| it.position.clone()),
     })
 }
 

@@ -53,6 +53,14 @@ pub(super) fn unread(facts: &Facts) -> Note {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
     Bootstrapping,
+    Restoring,
+    /// The first pod cannot restore the backup, or the spec no longer names one.
+    RestoreFailed,
+    RestoreSecretMissing,
+    /// The first pod follows an archive, as the spec requests.
+    Standby,
+    /// A standby has data, but cannot apply new changes.
+    StandbyBehind,
     ScalingUp,
     ScalingDown,
     Repairing,
@@ -117,6 +125,11 @@ impl Reason {
     pub fn name(self) -> &'static str {
         match self {
             Reason::Bootstrapping => "Bootstrapping",
+            Reason::Restoring => "Restoring",
+            Reason::RestoreFailed => "RestoreFailed",
+            Reason::RestoreSecretMissing => "RestoreSecretMissing",
+            Reason::Standby => "Standby",
+            Reason::StandbyBehind => "StandbyBehind",
             Reason::ScalingUp => "ScalingUp",
             Reason::ScalingDown => "ScalingDown",
             Reason::Repairing => "Repairing",
@@ -155,6 +168,11 @@ impl Reason {
         }
     }
 
+    /// The spec requests this state, so there is nothing to wait for.
+    pub fn is_requested(self) -> bool {
+        matches!(self, Reason::Paused | Reason::Hibernated | Reason::Standby)
+    }
+
     /// It stands until somebody changes something. Other refusals may end by themselves, when
     /// members come back.
     pub fn needs_somebody(self) -> bool {
@@ -176,6 +194,9 @@ impl Reason {
                 | Reason::ClusterIdMismatch
                 | Reason::StaleVolume
                 | Reason::BootstrapLost
+                | Reason::RestoreFailed
+                | Reason::RestoreSecretMissing
+                | Reason::StandbyBehind
                 | Reason::AdoptionRequired
                 | Reason::MemberLost
                 | Reason::CrashLooping

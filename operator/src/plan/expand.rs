@@ -10,7 +10,7 @@
 //! the actual capacity.
 
 use super::guard::{STOP, pass};
-use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, replace};
+use super::{Decision, Facts, Note, Outcome, Reason, Step, Verdict, end, note, replace, restore};
 use crate::ids::{Slot, UnixMs};
 use crate::observed::{Growth, InstanceView, LifeState, Seen, VolumeView};
 use crate::quantity::show_bytes;
@@ -145,7 +145,8 @@ fn template_is_due(facts: &Facts) -> bool {
 /// Asks for the size that the spec wants, whatever else is under way; and remounts a volume whose
 /// pod does not run anyway.
 pub(super) fn ask(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
-    if !facts.observed.record.is_bootstrapped() {
+    // A restore may be failing because its volume is too small.
+    if !facts.observed.record.is_bootstrapped() && restore::pending(facts).is_none() {
         return Decision::Pass;
     }
     let volumes = sized(facts);

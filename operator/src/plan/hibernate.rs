@@ -2,7 +2,7 @@
 //!
 //! Waking never bootstraps a cluster. It starts the same slots on the same volumes.
 
-use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, quorum};
+use super::{Decision, Facts, Outcome, Reason, Step, Verdict, end, note, quorum, restore};
 use crate::ids::Slot;
 use crate::observed::Seen;
 use crate::record::{Hibernate, Operation, OperationKind};
@@ -15,7 +15,8 @@ pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     else {
         return Decision::Pass;
     };
-    if !facts.desired.hibernate || !may_interrupt(facts) {
+    // A pending restore has no members, and stops its pod without an operation.
+    if !facts.desired.hibernate || !may_interrupt(facts) || restore::pending(facts).is_some() {
         return Decision::Pass;
     }
     let postponed = |why: String| Decision::Mention(note(Reason::Hibernating, why));

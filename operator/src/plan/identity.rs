@@ -134,7 +134,7 @@ fn unlatched(facts: &Facts, slot: Slot, theirs: ClusterUuid) -> Option<Conflict>
             "{pod} has a volume with data of cluster {theirs}, and spec.bootstrap.adopt names {wanted}. \
              Correct the UUID, or delete that volume. Nothing was changed."
         ),
-        Bootstrap::New => format!(
+        Bootstrap::New | Bootstrap::Restore(_) => format!(
             "{pod} has a volume with data of cluster {theirs}, left by an earlier KvCluster with \
              this name. {} Nothing was changed.",
             adopt::choice(facts, Some(theirs))

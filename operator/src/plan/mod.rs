@@ -42,6 +42,7 @@ mod recover;
 mod replace;
 mod requests;
 mod restart;
+mod restore;
 mod scale_down;
 mod scale_up;
 mod settings;
@@ -56,7 +57,7 @@ pub use facts::{Facts, quorum};
 pub use guard::Verdict;
 pub use identity::conflict;
 pub use recover::{has_lost_its_data, what_is_known};
-pub use step::{Failed, Latch, Outcome, Step};
+pub use step::{Failed, Latch, Outcome, RestoreMode, Step};
 pub use storage_class::is_move;
 
 use crate::desired::Desired;
@@ -246,8 +247,7 @@ fn beside(facts: &Facts, rule: &Rule, failed: &Failed) -> Decision {
 }
 
 fn requeue(notes: &[Note]) -> Requeue {
-    let rests = |note: &Note| matches!(note.reason, Reason::Paused | Reason::Hibernated);
-    if notes.iter().all(rests) {
+    if notes.iter().all(|note| note.reason.is_requested()) {
         Requeue::Idle
     } else if notes.iter().all(|note| note.reason.is_refusal()) {
         Requeue::Refused

@@ -69,6 +69,13 @@ fn result(facts: &Facts, request: &Once) -> Option<String> {
             let is_open = [under_way, recovering].contains(&Some(&request.text));
             (!is_open).then(|| "That operation is not in progress.".to_owned())
         }
+        Asks::ForcePromotion(cluster) if facts.cluster()? != cluster => {
+            Some("That is the UUID of another cluster. Nothing was changed.".to_owned())
+        }
+        Asks::ForcePromotion(_) => {
+            let exists = facts.observed.record.is_bootstrapped();
+            exists.then(|| "The cluster is no longer a standby.".to_owned())
+        }
         Asks::Replace(ReplaceRequest { slot, member }) => {
             match facts.membership?.members.get(&member).map(|row| row.slot) {
                 Some(Some(at)) if at == slot => None,

@@ -120,11 +120,19 @@ pub enum Step {
         /// The role to show; `None` takes the label off.
         role: Option<Role>,
     },
+    /// Send the unjoined node in a slot the restore request that this pass has read.
+    Restore {
+        slot: Slot,
+        token: String,
+        mode: RestoreMode,
+    },
     /// Tell the unjoined node in a slot to bootstrap the cluster, alone.
     Bootstrap {
         slot: Slot,
         cluster_uuid: ClusterUuid,
         member: MemberId,
+        /// The position of its restored data. The node rejects the call if it has any other data.
+        restored: Option<String>,
     },
     /// Tell the fenced node in a slot to begin the epoch as the only member.
     Recover {
@@ -168,6 +176,15 @@ pub enum Step {
         /// What differed, for people.
         changes: Vec<String>,
     },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestoreMode {
+    /// Restore up to the target or the end of the archive. This also promotes a standby.
+    Finish,
+    Follow,
+    /// Finish with the data that a standby has, without contacting the bucket.
+    Force,
 }
 
 /// A latch: a fact that is written once and that the world cannot tell again.
@@ -240,6 +257,7 @@ impl Step {
             Step::StopSlot { .. } => "stop-slot",
             Step::RestartSlot { .. } => "restart-slot",
             Step::LabelSlot { .. } => "label-slot",
+            Step::Restore { .. } => "restore",
             Step::Bootstrap { .. } => "bootstrap",
             Step::MemberAdd { .. } => "member-add",
             Step::Join { .. } => "join",

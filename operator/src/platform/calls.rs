@@ -12,14 +12,17 @@ use quorate_api::admin::v1::change_response::Outcome;
 use quorate_api::admin::v1::transfer_leader_response::Outcome as Transfer;
 
 use crate::ids::{MemberId, Slot};
-use crate::observed::{AuthView, MembershipView, NodeState, NodeView, Observed, Seen};
-use crate::plan::Step;
+use crate::observed::{
+    AuthView, MembershipView, NodeState, NodeView, Observed, RestoreSource, Seen,
+};
+use crate::plan::{RestoreMode, Step};
 use crate::record::{BootstrapState, Record};
 
 use super::auth::Declaration;
 use super::members::{
     Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members, leader_slot, settle,
 };
+use super::restore::Source;
 
 /// The slots whose members can say what the membership is, the last leader first: it answers
 /// without asking another.
@@ -63,10 +66,12 @@ impl<A: Addresses> Members<A> {
         name: impl Fn(Slot) -> String,
     ) -> Result<(), Error> {
         match step {
+            Step::Restore { slot, token, mode } => self.send_restore(*slot, token, *mode).await,
             Step::Bootstrap {
                 slot,
                 cluster_uuid,
                 member,
+                restored,
             } => {
                 let request = pb::BootstrapRequest {
                     cluster_uuid: cluster_uuid.to_string(),
@@ -74,8 +79,7 @@ impl<A: Addresses> Members<A> {
                     peer_urls: vec![self.addresses.peer_url(*slot)],
                     name: name(*slot),
                 };
-                let call = async |mut client: Client| client.bootstrap(request).await;
-                self.ask(*slot, CHANGE_TIMEOUT, call).await.map(drop)
+                self.bootstrap(*slot, request, restored.clone()).await
             }
             Step::Recover {
                 slot,
@@ -115,6 +119,46 @@ impl<A: Addresses> Members<A> {
                     .await
             }
         }
+    }
+
+    async fn bootstrap(
+        &mut self,
+        slot: Slot,
+        request: pb::BootstrapRequest,
+        restored: Option<String>,
+    ) -> Result<(), Error> {
+        let call = async |mut client: Client| match restored {
+            None => client.bootstrap(request).await,
+            Some(position) => {
+                let request = pb::BootstrapRestoredRequest {
+                    bootstrap: Some(request),
+                    position,
+                };
+                client.bootstrap_restored(request).await
+            }
+        };
+        self.ask(slot, CHANGE_TIMEOUT, call).await.map(drop)
+    }
+
+    /// Keeps the request for [`Step::Restore`], and returns what the planner may know of it.
+    pub fn prepare_restore(&mut self, source: Result<Source, String>) -> RestoreSource {
+        self.restore = source.clone().ok();
+        source.map_or_else(RestoreSource::SecretMissing, |source| {
+            RestoreSource::Digest(Seen::Known(source.digest))
+        })
+    }
+
+    async fn send_restore(
+        &mut self,
+        slot: Slot,
+        token: &str,
+        mode: RestoreMode,
+    ) -> Result<(), Error> {
+        let Some(request) = self.restore.as_ref().map(|it| it.request(token, mode)) else {
+            return Err(Error::Conflict("no restore is requested".to_owned()));
+        };
+        let call = async |mut client: Client| client.restore(request).await;
+        self.ask(slot, CHANGE_TIMEOUT, call).await.map(drop)
     }
 
     /// Has a member compare its users and roles with a declaration, or says why there is none.

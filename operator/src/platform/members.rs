@@ -25,6 +25,8 @@ use crate::observed::{
 };
 use crate::platform::auth::Declaration;
 use crate::platform::io::{self, Connection, now};
+use crate::platform::reports;
+use crate::platform::restore::Source;
 
 pub(super) type Client = AdminClient<Connection>;
 
@@ -89,6 +91,8 @@ pub(super) struct Members<A> {
     security: Security,
     /// What users and roles were last compared with.
     pub declaration: Option<Declaration>,
+    /// The restore request as it was last read.
+    pub restore: Option<Source>,
 }
 
 /// What a node says of itself, and which process it is.
@@ -107,6 +111,7 @@ impl<A: Addresses> Members<A> {
             channels: BTreeMap::new(),
             security: Security::Plain,
             declaration: None,
+            restore: None,
         }
     }
 
@@ -352,6 +357,8 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             pb::Shortage::Quota => Some(Shortage::Quota { bytes: room.quota }),
             pb::Shortage::Disk => Some(Shortage::Disk { bytes: room.disk }),
         },
+        backup: answer.backup.as_ref().and_then(reports::backup),
+        restore: answer.restore.map(reports::restore),
     };
     Ok(Answer {
         node,

@@ -1,8 +1,11 @@
 //! The platforms that a cluster can run on. Each observes the live state and applies steps.
 
 mod auth;
+mod backup;
 mod calls;
 pub(crate) mod io;
 pub mod kubernetes;
 pub mod local;
 mod members;
+mod reports;
+mod restore;

@@ -112,9 +112,16 @@ const PLAIN: [Family; 5] = [
         "Voting members that do not run the desired version with the latest template.",
     ),
 ];
+/// The only family about a cluster whose name lacks `cluster_`.
+const BACKUP_VERIFIED: &str = "backup_verified_timestamp_seconds";
 /// Families that a cluster has series of when there is something to say. What could not be looked
 /// at is neither well nor ill, and has none (H66).
-const MORE: [Family; 7] = [
+const MORE: [Family; 8] = [
+    (
+        BACKUP_VERIFIED,
+        &[],
+        "Unix time of the last successful backup verification, or of the CronJob's creation before the first one.",
+    ),
     (
         "has_quorum",
         &[],
@@ -171,7 +178,12 @@ fn gauge(registry: &Registry, family: &Family) -> Result<IntGauge, prometheus::E
 /// Labels and help of a family about a cluster.
 fn of_cluster((name, labels, help): &Family) -> (String, Vec<&'static str>, &'static str) {
     let labels = [&["namespace", "cluster"][..], labels].concat();
-    (format!("quorate_operator_cluster_{name}"), labels, help)
+    let scope = if *name == BACKUP_VERIFIED {
+        ""
+    } else {
+        "cluster_"
+    };
+    (format!("quorate_operator_{scope}{name}"), labels, help)
 }
 
 impl Metrics {
@@ -369,7 +381,10 @@ fn more_series(status: &KvClusterStatus, now: UnixMs) -> Vec<(&'static str, Vec<
         Some((name, Vec::new(), value))
     });
     let more = conditions.chain(operation).chain(certificates);
-    more.chain(answers).collect()
+    let verification = status.backup.iter().flat_map(|it| &it.verification);
+    let verified = verification.filter_map(|it| it.last_success_time.or(it.creation_time));
+    let verified = verified.map(|at| (BACKUP_VERIFIED, Vec::new(), seconds(at.0)));
+    more.chain(answers).chain(verified).collect()
 }
 
 #[expect(clippy::cast_precision_loss, reason = "milliseconds fit into 53 bits")]

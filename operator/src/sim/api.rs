@@ -477,6 +477,7 @@ impl Store {
 pub fn collection(resource: &str) -> String {
     let group = match resource {
         "statefulsets" => "/apis/apps/v1",
+        "cronjobs" => "/apis/batch/v1",
         "kvclusters" => "/apis/quorate.dev/v1alpha1",
         _ => "/api/v1",
     };

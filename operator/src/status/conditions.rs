@@ -6,7 +6,7 @@
 //! `status` does. All conditions are present from the first write.
 
 use super::ready::{ready, reconciling, stalled};
-use super::{Inputs, detailed, evidence, quorum_state, room};
+use super::{Inputs, detailed, evidence, quorum_state, restore, room};
 use crate::certificates::Encryption;
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, ConditionStatus, KvClusterStatus};
 use crate::ids::{MemberId, Slot, UnixMs};
@@ -128,6 +128,10 @@ fn available(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
         return finding(type_, "False", "Hibernated", note.message.clone());
     }
+    if restore::is_standby(inputs) {
+        let message = "A standby serves no clients until it is promoted.";
+        return finding(type_, "False", "Standby", message);
+    }
     if let Some(message) = without_endpoints(inputs).filter(|_| facts.membership.is_some()) {
         return finding(type_, "False", "SidecarFailed", message);
     }
@@ -202,6 +206,9 @@ fn quorum_healthy(facts: &Facts, inputs: &Inputs) -> Finding {
             "QuorumLost",
             lost_quorum_message(facts, inputs),
         ),
+        _ if restore::is_standby(inputs) => {
+            finding(type_, "Unknown", "Standby", "A standby has no voters.")
+        }
         _ => {
             let message = with_trouble(&facts.unread(), inputs);
             finding(type_, "Unknown", "Unreachable", message)

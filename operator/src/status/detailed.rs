@@ -1,11 +1,11 @@
 //! Nine more conditions, each of which answers one narrow question.
 //!
-//! The first release reported them, so programs may wait for them. They add nothing to the main
-//! conditions, and our own tools do not display them.
+//! The first release reported them, so programs may wait for them. Except for `BackupReady`
+//! (`backup.rs`), they add nothing to the main conditions, and our own tools do not display them.
 
 use super::conditions::{Finding, finding, life_in_trouble, noted, quorum_message};
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
-use super::{Inputs, evidence};
+use super::{Inputs, backup, evidence};
 use crate::plan::{Facts, Note, Reason, conflict};
 
 pub(super) const TYPES: [&str; 9] = [
@@ -24,8 +24,9 @@ pub(super) const TYPES: [&str; 9] = [
 type Verdict = (&'static str, &'static str, String);
 
 pub(super) fn findings(facts: &Facts, inputs: &Inputs) -> impl Iterator<Item = Finding> + use<> {
+    let backup = backup::condition(inputs);
     let verdicts = [
-        verdict("True", "NotConfigured", "No backups are scheduled."),
+        (backup.status, backup.reason, backup.message),
         bootstrapped(inputs),
         cluster_id_mismatch(facts),
         degraded(facts, inputs),
@@ -63,7 +64,16 @@ fn bootstrapped(inputs: &Inputs) -> Verdict {
     if inputs.record.is_bootstrapped() {
         return verdict("True", "Done", "The cluster has been created.");
     }
-    match noted(inputs, &[Reason::BootstrapLost, Reason::AdoptionRequired]) {
+    let reasons = [
+        Reason::BootstrapLost,
+        Reason::AdoptionRequired,
+        Reason::Restoring,
+        Reason::RestoreFailed,
+        Reason::RestoreSecretMissing,
+        Reason::Standby,
+        Reason::StandbyBehind,
+    ];
+    match noted(inputs, &reasons) {
         Some(note) => of_note("False", note),
         None => verdict("False", "Waiting", "The first member is starting."),
     }
@@ -172,6 +182,7 @@ fn progressing(facts: &Facts, inputs: &Inputs) -> Verdict {
     let reason = match (status, reason) {
         ("False", _) => "Idle",
         (_, "ScalingUp" | "ScalingDown") => "Scaling",
+        (_, "Restoring") => "Bootstrapping",
         (_, "Resizing") => "Expanding",
         (_, "ChangingStorageClass" | "Reconciling") => "Updating",
         (_, "Bootstrapping" | "Recovering" | "Hibernating" | "Updating" | "SettingsPending") => {

@@ -6,14 +6,17 @@
 //!
 //! Must not know: how the status is written.
 
+mod backup;
 mod conditions;
 mod detailed;
 mod evidence;
 mod members;
 mod pending;
 mod ready;
+mod restore;
 mod room;
 mod steps;
+mod summary;
 
 use crate::crd::ConditionStatus;
 use std::collections::BTreeMap;
@@ -34,8 +37,19 @@ impl KvClusterStatus {
     /// Returns the conditions that tools display. The others repeat parts of them.
     pub fn main_conditions(&self) -> impl Iterator<Item = &ConditionStatus> {
         let all = self.conditions.iter();
-        all.filter(|it| !detailed::TYPES.contains(&it.type_.as_str()))
+        let has_backup = self.backup.as_ref().is_some_and(|it| it.url.is_some());
+        all.filter(move |it| match it.type_.as_str() {
+            backup::TYPE => has_backup,
+            other => !detailed::TYPES.contains(&other),
+        })
     }
+}
+
+/// Fields that change with every write of a client are refreshed at most this often (H55).
+const REFRESH_MS: i64 = 60_000;
+
+fn is_fresh(inputs: &Inputs, updated: Option<UnixMs>) -> bool {
+    updated.is_some_and(|at| (at..at.plus(REFRESH_MS)).contains(&inputs.observed.now))
 }
 
 pub struct Inputs<'a> {
@@ -98,6 +112,8 @@ pub fn render(inputs: &Inputs) -> KvClusterStatus {
     if let Encryption::Offered(Seen::Known(uses)) = &inputs.observed.encryption {
         status.certificates = Some(certificates(uses));
     }
+    status.backup = backup::status(inputs);
+    status.restore = restore::status(inputs);
     status.conditions = conditions::render(&facts, inputs, &previous);
     let mut conditions = status.conditions.iter();
     let stalled = conditions.any(|row| row.type_ == "Stalled" && row.status == "True");
@@ -242,9 +258,10 @@ fn phase(facts: &Facts, inputs: &Inputs, stalled: bool) -> &'static str {
         "False" if exists => "QuorumLost",
         "Unknown" if exists && !stops_pods => "Unknown",
         _ if exists && room::shortage(facts, inputs).is_some() => "NoSpace",
+        _ if restore::is_standby(inputs) => "Standby",
         _ if stalled => "Stalled",
         _ if inputs.record.cluster_uuid.is_none() => "Pending",
-        _ if !exists => "Bootstrapping",
+        _ if !exists => restore::activity(inputs),
         _ => match operation.map(|operation| &operation.kind) {
             Some(OperationKind::ScaleUp(_) | OperationKind::ScaleDown(_)) => "Scaling",
             Some(OperationKind::Replace(replace)) if is_move(replace) => "Updating",

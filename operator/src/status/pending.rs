@@ -4,7 +4,7 @@
 //! renewal does not make it unready again.
 
 use super::conditions::{noted, tls_ready};
-use super::{Inputs, steps};
+use super::{Inputs, backup, steps};
 use crate::certificates::Encryption;
 use crate::observed::Seen;
 use crate::plan::{Facts, Reason};
@@ -14,11 +14,17 @@ pub(super) fn work(facts: &Facts, inputs: &Inputs) -> Option<(&'static str, Stri
     if let Some(note) = noted(inputs, &[Reason::ChangingStorageClass, Reason::Hibernating]) {
         return Some((note.reason.name(), note.message.clone()));
     }
+    if let Some(message) = backup::awaited(inputs) {
+        return Some(("BackupPending", message));
+    }
     if was_ready(inputs) {
         return None;
     }
     if let Some(step) = &inputs.plan.step {
         return Some(("Reconciling", steps::words(facts, step) + "."));
+    }
+    if let Some(message) = backup::unscheduled(inputs).filter(|_| !inputs.desired.paused) {
+        return Some(("BackupPending", message));
     }
     let message = objects(facts, inputs).or_else(|| volumes(facts, inputs));
     let message = message.or_else(|| certificates(inputs))?;

@@ -8,7 +8,7 @@
 use super::conditions::{
     Finding, finding, life_in_trouble, lost_quorum_message, noted, quorum_message, with_trouble,
 };
-use super::{Inputs, evidence, pending, quorum_state, room, steps};
+use super::{Inputs, evidence, pending, quorum_state, restore, room, steps};
 use crate::ids::MemberId;
 use crate::observed::{AuthView, Seen};
 use crate::plan::{Facts, Note, Reason, is_move};
@@ -20,8 +20,9 @@ type Said = (&'static str, String);
 /// `True` when every member that the spec asks for is ready, and nothing is left to be done.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = "Ready";
-    // As asked for: whoever waits for the object is not to wait until somebody wakes it.
-    if let Some(note) = noted(inputs, &[Reason::Hibernated]) {
+    // As asked for: whoever waits for the object is not to wait until it is woken or promoted.
+    let standby = noted(inputs, &[Reason::Standby]).filter(|_| refusal(facts, inputs).is_none());
+    if let Some(note) = noted(inputs, &[Reason::Hibernated]).or(standby) {
         return match (inputs.invalid, &inputs.plan.step) {
             (Some(invalid), _) => finding(type_, "False", "InvalidSpec", invalid),
             (None, Some(step)) => finding(
@@ -30,7 +31,7 @@ pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
                 "Reconciling",
                 steps::words(facts, step) + ".",
             ),
-            (None, None) => finding(type_, "True", "Hibernated", note.message.clone()),
+            (None, None) => finding(type_, "True", note.reason.name(), note.message.clone()),
         };
     }
     let operation = inputs.record.operation.as_ref().map(|it| &it.kind);
@@ -72,6 +73,15 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if let Some(said) = life_in_trouble(inputs) {
         return Some(said);
     }
+    if !exists
+        && inputs
+            .record
+            .bootstrap
+            .as_ref()
+            .is_some_and(|it| it.from_backup)
+    {
+        return Some(restoring(facts, inputs));
+    }
     if !exists {
         let adopts = inputs.record.bootstrap.is_none() && facts.may_start_pods();
         let words = match noted(inputs, &[Reason::Bootstrapping]).filter(|_| adopts) {
@@ -87,6 +97,15 @@ fn shortfall(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     missing(facts, inputs)
         .or_else(|| unfinished(inputs))
         .or_else(|| pending::work(facts, inputs))
+}
+
+fn restoring(facts: &Facts, inputs: &Inputs) -> Said {
+    let message = match (&inputs.plan.step, inputs.plan.notes.first()) {
+        (Some(step), _) => steps::words(facts, step) + ".",
+        (None, Some(note)) => note.message.clone(),
+        (None, None) => "The backup is being restored.".to_owned(),
+    };
+    (Reason::Restoring.name(), message)
 }
 
 /// Members that are wanted and not there, or there and not ready.
@@ -237,7 +256,7 @@ pub(super) fn reconciling(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some((reason, message)) = under_way(facts, inputs) {
         return finding(type_, "True", reason, message);
     }
-    if let Some(note) = noted(inputs, &[Reason::Paused, Reason::Hibernated]) {
+    if let Some(note) = inputs.plan.notes.iter().find(|it| it.reason.is_requested()) {
         return finding(type_, "False", note.reason.name(), note.message.clone());
     }
     finding(type_, "False", "Idle", "No operation is in progress.")
@@ -248,10 +267,7 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
     if failing(inputs).is_some() || is_stuck {
         return None;
     }
-    let comes = |note: &&Note| {
-        let rests = matches!(note.reason, Reason::Paused | Reason::Hibernated);
-        !note.reason.needs_somebody() && !rests
-    };
+    let comes = |note: &&Note| !note.reason.needs_somebody() && !note.reason.is_requested();
     let awaited = inputs.plan.notes.iter().find(comes);
     let message = match (inputs.failure, &inputs.plan.step, awaited) {
         (Some(failure), Some(step), _) => {
@@ -264,12 +280,12 @@ fn under_way(facts: &Facts, inputs: &Inputs) -> Option<Said> {
         (_, None, None) if inputs.desired.paused || refusal(facts, inputs).is_some() => {
             return None;
         }
-        (_, None, None) if inputs.desired.hibernate => return None,
+        (_, None, None) if inputs.desired.hibernate || restore::is_standby(inputs) => return None,
         (_, None, None) => pending::work(facts, inputs)?.1,
     };
     let record = inputs.record;
     let reason = match record.operation.as_ref().map(|operation| &operation.kind) {
-        _ if !record.is_bootstrapped() => "Bootstrapping",
+        _ if !record.is_bootstrapped() => restore::activity(inputs),
         _ if record.recovery.is_some() => "Recovering",
         Some(kind) => doing(kind),
         None if facts.membership.is_some() && facts.voters_in_range() < inputs.desired.replicas => {

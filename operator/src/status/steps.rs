@@ -47,6 +47,7 @@ pub(super) fn words(facts: &Facts, step: &Step) -> String {
             Some(Role::Learner) => format!("Labeling {} as a learner", pod(*slot)),
             None => format!("Removing the role label of {}", pod(*slot)),
         },
+        Step::Restore { slot, .. } => format!("Sending the restore request to {}", pod(*slot)),
         Step::Bootstrap { slot, .. } => format!("Creating the cluster on {}", pod(*slot)),
         Step::Recover { slot, .. } => format!("Recovering the quorum from {}", pod(*slot)),
         Step::MemberAdd { slot, .. } => format!("Adding {} to the cluster", pod(*slot)),

@@ -10,17 +10,30 @@ use crate::crd::{KvCluster, schema};
 use crate::desired::Desired;
 use crate::ids::ObjectUid;
 use crate::platform::kubernetes::Names;
-use crate::platform::kubernetes::objects::{Inputs, Object, render, set};
+use crate::platform::kubernetes::objects::{Inputs, Object, render, set, verification};
 use crate::record::Record;
 use crate::tests::settings::member_settings;
 use crate::validate::{Invalid, validate};
 use serde_json::{Value, json};
 
 /// What this version does not do.
-const REFUSED: &[&str] = &["backup.onDelete", "backup.schedule", "bootstrap.restore"];
+const REFUSED: &[&str] = &["backup.onDelete", "backup.schedule"];
+
+const BUCKET: &str = r#"{"backup": {"url": "s3://a/b", "credentials": {"ambient": true}}}"#;
+const DIRECTORY: &str = r#"{"backup": {"url": "file:///a"}}"#;
 
 /// Fields that are refused unless another is set, and that other one.
 const NEEDS: &[(&str, &str)] = &[
+    ("backup.caSecretName", BUCKET),
+    (
+        "backup.credentials.secretName",
+        r#"{"backup": {"url": "s3://a/b"}}"#,
+    ),
+    ("backup.encryption", DIRECTORY),
+    ("backup.endpoint", BUCKET),
+    ("backup.interval", DIRECTORY),
+    ("backup.region", BUCKET),
+    ("backup.verifySchedule", DIRECTORY),
     (
         "service.loadBalancerSourceRanges",
         r#"{"service": {"type": "LoadBalancer"}}"#,
@@ -70,6 +83,31 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "auth.",
         "kubernetes/auth.rs",
         "members_are_told_all_that_is_declared_before_clients_are_sent_to_them",
+    ),
+    (
+        "backup.credentials.ambient",
+        "kubernetes/objects.rs",
+        "cluster_with_backup_renders_as_committed",
+    ),
+    (
+        "backup.destination",
+        "manifests.rs",
+        "backup_and_restore_errors_name_the_field_and_the_remedy",
+    ),
+    (
+        "backup.retention",
+        "kubernetes/objects.rs",
+        "cluster_with_backup_renders_as_committed",
+    ),
+    (
+        "backup.suspend",
+        "manifests.rs",
+        "backup_and_restore_errors_name_the_field_and_the_remedy",
+    ),
+    (
+        "bootstrap.restore.",
+        "kubernetes/restore.rs",
+        "node_receives_every_field_and_secret_of_the_restore",
     ),
     (
         "bootstrap.new",
@@ -141,6 +179,10 @@ const TEXTS: &[(&str, [&str; 2])] = &[
         "service.loadBalancerSourceRanges[0]",
         ["10.0.0.0/8", "10.0.0.0/9"],
     ),
+    ("backup.endpoint", ["https://a", "https://b"]),
+    ("backup.interval", ["1s", "2s"]),
+    ("backup.url", ["file:///a", "file:///b"]),
+    ("backup.verifySchedule", ["@daily", "@hourly"]),
     ("storage.size", ["1Gi", "2Gi"]),
     ("version", ["0.1.0", "0.1.1"]),
 ];
@@ -265,10 +307,13 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         epoch: 1,
         voters: 3,
         restarted_at: None,
+        exists: true,
     };
     // Without the annotations, which have a digest of the whole spec.
     let set = set(&inputs).expect("rendered").body["spec"].clone();
-    Ok((desired, render(&inputs).expect("rendered"), set))
+    let mut objects = render(&inputs).expect("rendered");
+    objects.extend(verification(&inputs).expect("rendered"));
+    Ok((desired, objects, set))
 }
 
 /// The leaves below a node of the schema, with values of that node.

@@ -208,14 +208,6 @@ fn manifest_errors_name_the_place_and_the_remedy() {
             "spec.auth.roles[0].permissions[0]: set exactly one of key, prefix",
         ),
         (
-            "spec: {backup: {schedule: '0 3 * * *', onDelete: true}}",
-            "spec.backup: not available in this version; remove it, and take backups with",
-        ),
-        (
-            "spec: {bootstrap: {restore: {source: {s3: {bucket: a}}}}}",
-            "spec.bootstrap.restore: not available in this version; create the cluster with",
-        ),
-        (
             "spec: {tls: {client: {secretName: mine}}}",
             "spec.tls.client.secretName: has no effect with mode OperatorManaged; set mode to",
         ),
@@ -261,6 +253,93 @@ fn manifest_errors_name_the_place_and_the_remedy() {
             "{body:?} was told\n  {error}\nnot\n  {expected}"
         );
     }
+}
+
+#[test]
+#[expect(clippy::too_many_lines, reason = "one table, a row per mistake")]
+fn backup_and_restore_errors_name_the_field_and_the_remedy() {
+    let backup = [
+        (
+            "{schedule: '0 3 * * *'}",
+            "spec.backup: schedule and onDelete are not supported",
+        ),
+        ("{region: north}", "spec.backup: url is required"),
+        (
+            "{url: 'https://a/b'}",
+            "spec.backup.url: must be s3://BUCKET/PATH",
+        ),
+        (
+            "{url: 's3://a/b'}",
+            "spec.backup: a bucket needs exactly one of",
+        ),
+        (
+            "{url: 'file:///a', region: north}",
+            "have no effect with file://",
+        ),
+        (
+            "{url: 'file:///a', suspend: true}",
+            "suspend cannot be combined with url",
+        ),
+        (
+            "{url: 'file:///a', destination: {}}",
+            "suspend cannot be combined with url",
+        ),
+        (
+            "{url: 'file:///a', interval: 2h}",
+            "interval: must be a duration from 1s to 1h",
+        ),
+        (
+            "{url: 'file:///a', retention: 7}",
+            "retention: must be 0, or whole hours",
+        ),
+        (
+            "{url: 'file:///a', verifySchedule: daily}",
+            "must be a cron schedule",
+        ),
+        (
+            "{url: 'file:///a', encrypton: {}}",
+            "did you mean `encryption`?",
+        ),
+        (
+            "{url: 'file:///a'}, version: 0.1.0",
+            "need a spec.version above 0.1.0",
+        ),
+    ];
+    let restore = [
+        ("{}", "spec.bootstrap.restore: url is required"),
+        (
+            "{url: 'file:///a', at: yesterday}",
+            "is not a revision or a time",
+        ),
+        (
+            "{url: 'file:///a', at: 0}",
+            "restore.at: must be a revision",
+        ),
+        (
+            "{url: 'file:///a', at: 7, follow: true}",
+            "remove at or follow",
+        ),
+        (
+            "{url: 'file:///a', ifEmpty: New, follow: true}",
+            "ifEmpty New cannot be combined",
+        ),
+    ];
+    let backup = backup.map(|(it, said)| (format!("backup: {it}"), said));
+    let restore = restore.map(|(it, said)| (format!("bootstrap: {{restore: {it}}}"), said));
+    for (field, expected) in backup.into_iter().chain(restore) {
+        let error = check(&format!("{HEAD}spec: {{{field}}}\n")).expect_err(&field);
+        assert!(error.contains(expected), "{field}: {error}");
+    }
+}
+
+#[test]
+fn backup_can_be_enabled_in_an_object_of_the_first_release() {
+    let stored = "onDelete: false, retention: {count: 7}, suspend: false";
+    let text = format!("{HEAD}spec: {{backup: {{{stored}, url: 'file:///a'}}}}\n");
+    let cluster = check(&text).expect("valid");
+    let desired = validate(&cluster, &Record::default(), member_settings).expect("valid");
+    assert!(desired.warnings[0].contains("the default of 7d applies"));
+    assert_eq!(cluster.spec.backup.expect("a backup").retention(), None);
 }
 
 #[test]
@@ -328,7 +407,7 @@ fn secrets_of_a_manifest_are_those_that_its_cluster_names_in_its_namespace() {
             );
         }
         let cluster = crate::manifest::parse("a.yaml", &text).unwrap();
-        let secrets = crate::manifest::secrets(&text, &cluster)?;
+        let secrets = crate::manifest::secrets(&text, &cluster, [&"r".to_owned()])?;
         Ok::<_, String>(secrets["r"].string_data.clone().unwrap()["password"].clone())
     };
     let (ours, other) = (("name: r", "ours"), ("name: r, namespace: dev", "theirs"));

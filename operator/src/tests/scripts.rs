@@ -30,6 +30,10 @@
 //! | `lead SLOT`, `shrink N` | transfers leadership; lowers the slot count externally |
 //! | `settings DIGEST`, `deaf S [says=WHY]` | changes reloadable settings; the slot ignores them until `heal` |
 //! | `provided missing\|good` | sets the state of user-provided peer certificates |
+//! | `restore [follow=yes] [empty=new]`, `restore off` | sets `spec.bootstrap.restore`; removes it |
+//! | `source DIGEST`, `source missing` | edits the restore or its Secrets; deletes a Secret |
+//! | `bucket good\|slow\|empty\|down [end=N]` | sets the state of the archive and its last revision |
+//! | `ask force` | requests a forced promotion |
 //! | `remember`, `stale`, `fresh` | saves the membership; serves the saved one; serves the current one |
 
 use std::error::Error;
@@ -37,9 +41,12 @@ use std::fmt::Write as _;
 
 use crate::certificates::{Encryption, Problem, Provided, Use, UseView};
 use crate::crd::{
-    ANNOTATION_ABORT_OPERATION, ANNOTATION_REPLACE_MEMBER, ANNOTATION_TRANSFER_LEADER,
+    ANNOTATION_ABORT_OPERATION, ANNOTATION_FORCE_PROMOTION, ANNOTATION_REPLACE_MEMBER,
+    ANNOTATION_TRANSFER_LEADER,
 };
-use crate::desired::{Asks, Once, RecoverRequest, RepairPolicy, ReplaceRequest, VolumePolicy};
+use crate::desired::{
+    Asks, Bootstrap, Once, RecoverRequest, RepairPolicy, ReplaceRequest, Restore, VolumePolicy,
+};
 use crate::ids::{MemberId, Slot};
 use crate::observed::{MembershipView, Role, Seen};
 use crate::plan::{Latch, Plan, Step};
@@ -47,6 +54,7 @@ use crate::quantity::show_bytes;
 use crate::record::{Operation, OperationKind, Recovery};
 use goldenscript::{Command, Context, Runner};
 
+use crate::tests::world::restore::Bucket;
 use crate::tests::world::{Growing, World};
 
 /// The world, and a membership remembered to be served again.
@@ -94,7 +102,11 @@ fn show_latch(latch: &Latch) -> String {
         Latch::Adopting { cluster_uuid } => format!("latch adopting {cluster_uuid}"),
         Latch::Issued(latch) => {
             let volume = latch.volume.as_ref().map_or("none", |uid| uid.0.as_str());
-            format!("latch issued volume={volume}")
+            let restored = latch.restored.as_ref().map(|it| format!(" with {it}"));
+            format!(
+                "latch issued volume={volume}{}",
+                restored.unwrap_or_default()
+            )
         }
         Latch::Recovered { epoch, .. } => format!("latch recovered epoch={epoch}"),
         Latch::Done { epoch, .. } => format!("latch done epoch={epoch}"),
@@ -151,7 +163,19 @@ fn show_of_volume(step: &Step) -> Option<String> {
 
 fn show_of_member(step: &Step) -> Option<String> {
     Some(match step {
-        Step::Bootstrap { slot, member, .. } => format!("bootstrap slot={slot} member={member}"),
+        Step::Restore { slot, token, .. } => format!("restore slot={slot} token={token}"),
+        Step::Bootstrap {
+            slot,
+            member,
+            restored,
+            ..
+        } => {
+            let position = restored.as_ref().map(|it| format!(" position={it}"));
+            format!(
+                "bootstrap slot={slot} member={member}{}",
+                position.unwrap_or_default()
+            )
+        }
         Step::MemberAdd {
             slot,
             member,
@@ -247,6 +271,14 @@ impl Script {
             "abort" => {
                 let text = value("id").ok_or("which operation?")?.to_owned();
                 (ANNOTATION_ABORT_OPERATION, text, Asks::Abort)
+            }
+            "force" => {
+                let cluster = self.0.record.cluster_uuid.ok_or("no cluster")?;
+                (
+                    ANNOTATION_FORCE_PROMOTION,
+                    cluster.to_string(),
+                    Asks::ForcePromotion(cluster),
+                )
             }
             _ => return Err(format!("unknown request {what}").into()),
         };
@@ -364,6 +396,17 @@ impl Script {
                 }
             }
             "settings" => args.first()?.clone_into(&mut self.0.desired.settings),
+            "restore" if args.positional == ["off"] => self.0.desired.bootstrap = Bootstrap::New,
+            "restore" => {
+                self.0.desired.bootstrap = Bootstrap::Restore(Restore {
+                    follow: args.value("follow") == Some("yes"),
+                    allow_empty: args.value("empty") == Some("new"),
+                });
+            }
+            "source" => {
+                let digest = Some(args.first()?).filter(|it| *it != "missing");
+                self.0.archive.source = digest.map(str::to_owned);
+            }
             "ask" => self.ask(args.first()?, args)?,
             "recover" => self.0.desired.recover_request = Some(recovery_asked(args)?),
             "abort" => {
@@ -395,6 +438,12 @@ impl Script {
                 world.growing = Some(growing(args.first()?)?);
                 let now = world.desired.storage_bytes;
                 world.template_bytes.get_or_insert(now);
+            }
+            "bucket" => {
+                world.archive.bucket = bucket(args.first()?)?;
+                world.archive.end = args
+                    .value("end")
+                    .map_or(Ok(world.archive.end), str::parse)?;
             }
             "orphans" => world.adopts = args.first()? == "no",
             "provided" => world.encryption = provided(args.positional.contains(&"missing")),
@@ -518,6 +567,16 @@ fn growing(how: &str) -> Result<Growing, String> {
         "failing" => Growing::Failing,
         "slow" => Growing::Slow,
         other => return Err(format!("unknown way {other}")),
+    })
+}
+
+fn bucket(state: &str) -> Result<Bucket, String> {
+    Ok(match state {
+        "good" => Bucket::Good,
+        "slow" => Bucket::Slow,
+        "empty" => Bucket::Empty,
+        "down" => Bucket::Down,
+        other => return Err(format!("unknown state {other}")),
     })
 }
 

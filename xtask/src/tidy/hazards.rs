@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate_support::shell;
 
 /// Hazards of the matrix, H1 to this.
-const HAZARDS: u32 = 76;
+const HAZARDS: u32 = 82;
 const DOCUMENT: &str = "docs/fault-matrix.md";
 const SAFETY: &str = "docs/safety.md";
 

@@ -132,7 +132,8 @@ impl Kubernetes {
             // The set starts its pods again by itself.
             Step::RestartSlot { slot, uid } => self.stop(live, *slot, uid).await,
             Step::LabelSlot { slot, uid, role } => self.label(live, *slot, uid, *role).await,
-            Step::Bootstrap { .. }
+            Step::Restore { .. }
+            | Step::Bootstrap { .. }
             | Step::Recover { .. }
             | Step::MemberAdd { .. }
             | Step::Join { .. }

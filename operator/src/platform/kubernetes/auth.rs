@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 
 use super::Error;
 use super::platform::Kubernetes;
-use crate::crd::{AuthSpec, KvClusterSpec};
+use crate::crd::KvClusterSpec;
 use crate::observed::{AuthView, MembershipView, Seen};
 use crate::platform::auth::declaration;
 
@@ -21,7 +21,10 @@ impl Kubernetes {
             return AuthView::Undeclared;
         };
         let unknown = |why: String| AuthView::Differences(Seen::Unknown(why));
-        match (self.read_passwords(spec).await, &mut self.members) {
+        match (
+            self.read_existing(spec.secret_names().collect()).await,
+            &mut self.members,
+        ) {
             (Ok(secrets), Some(members)) => {
                 let declaration = declaration(spec, &secrets);
                 members.compare_auth(membership, declaration).await
@@ -31,9 +34,13 @@ impl Kubernetes {
         }
     }
 
-    async fn read_passwords(&self, spec: &AuthSpec) -> Result<BTreeMap<String, Secret>, Error> {
-        let secrets = try_join_all(spec.secret_names().map(|name| self.read_secret(name))).await?;
-        let named = spec.secret_names().cloned().zip(secrets);
+    /// Returns those of the Secrets that exist, by name.
+    pub(super) async fn read_existing(
+        &self,
+        names: Vec<&String>,
+    ) -> Result<BTreeMap<String, Secret>, Error> {
+        let secrets = try_join_all(names.iter().map(|name| self.read_secret(name))).await?;
+        let named = names.into_iter().cloned().zip(secrets);
         Ok(named.filter_map(|(name, it)| Some((name, it?))).collect())
     }
 }

@@ -4,10 +4,10 @@
 //! conditions, because events with the same reason are merged.
 
 use crate::certificates::{self, Use};
-use crate::crd::{ConditionStatus, KvClusterStatus};
+use crate::crd::{BackupHealth, ConditionStatus, KvClusterStatus, RestoreState};
 use crate::ids::{MemberId, Slot};
-use crate::plan::{Latch, Outcome, Step};
-use crate::record::{BootstrapState, OperationKind, Recovery};
+use crate::plan::{Latch, Outcome, RestoreMode, Step};
+use crate::record::{BootstrapRecord, BootstrapState, OperationKind, Recovery};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Said {
@@ -99,6 +99,7 @@ pub fn of_step(step: &Step, before: &KvClusterStatus) -> Option<Said> {
             "StatefulSetRecreated",
             "The StatefulSet was recreated; the pods kept running.",
         ),
+        Step::Restore { slot, mode, .. } => of_restore(*mode, before).about(*slot),
         Step::Certify { of, step } => of_certificates(*of, step, before)?,
         Step::DropFinalizer => Said::normal(
             "ClusterDeleted",
@@ -133,8 +134,19 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
         Latch::Identity { .. } | Latch::Adopting { .. } | Latch::Issued(_) => None,
         Latch::Done { cluster_uuid, .. } => {
             let (reason, note) = match &before.bootstrap {
-                Some(_) => ("Bootstrapped", "The cluster was created"),
-                None => ("Adopted", "The cluster was adopted with its data"),
+                Some(BootstrapRecord {
+                    restored: Some(point),
+                    ..
+                }) => ("Restored", format!("The cluster was created with {point}")),
+                Some(it) if it.from_backup => (
+                    "Bootstrapped",
+                    "The archive is empty, so an empty cluster was created".to_owned(),
+                ),
+                Some(_) => ("Bootstrapped", "The cluster was created".to_owned()),
+                None => (
+                    "Adopted",
+                    "The cluster was adopted with its data".to_owned(),
+                ),
             };
             let note = format!("{note}; its UUID is {cluster_uuid}.");
             Some(Said::normal(reason, note))
@@ -149,6 +161,36 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
             Some(Said::warning("QuorumRecovered", note))
         }
     }
+}
+
+fn of_restore(mode: RestoreMode, before: &KvClusterStatus) -> Said {
+    let state = before.restore.as_ref().map(|it| it.state);
+    match mode {
+        RestoreMode::Force => Said::warning(
+            "PromotionForced",
+            "Promoting the standby without reading the archive. Changes that it lacks are lost.",
+        ),
+        RestoreMode::Finish if state == Some(RestoreState::Following) => Said::normal(
+            "PromotionStarted",
+            "Promoting the standby after it has applied the rest of the archive.",
+        ),
+        RestoreMode::Finish => Said::normal("RestoreStarted", "Restoring the backup."),
+        RestoreMode::Follow => Said::normal("RestoreStarted", "Restoring the backup as a standby."),
+    }
+}
+
+/// Reports a new timeline that interrupts the archive. The first base is not a warning.
+fn of_timeline(before: &KvClusterStatus, after: &KvClusterStatus) -> Option<Said> {
+    let (before, after) = (before.backup.as_ref()?, after.backup.as_ref()?);
+    let is_new = before.gap.is_none() || before.timeline != after.timeline;
+    if let Some(gap) = after.gap.as_ref().filter(|_| is_new) {
+        let note = format!("The archive has a gap, and a new timeline has started: {gap}.");
+        return Some(Said::warning("BackupGap", note));
+    }
+    let health = (before.health, after.health);
+    let lost_base = health == (Some(BackupHealth::Ready), Some(BackupHealth::NoBase));
+    let note = "A new timeline has started. It cannot be restored until its base is complete.";
+    (lost_base && before.url == after.url).then(|| Said::warning("BackupFailed", note))
 }
 
 fn of_recovery(recovery: &Recovery) -> Said {
@@ -269,6 +311,16 @@ const CONDITIONS: &[(&str, &str, &str, bool, &str)] = &[
     ("Ready", "False", "VolumePending", true, "VolumePending"),
     ("Ready", "False", "ImagePullFailed", true, "ImagePullFailed"),
     ("Ready", "False", "CrashLooping", true, "CrashLooping"),
+    ("Ready", "False", "RestoreFailed", true, "RestoreFailed"),
+    ("Ready", "False", "RestoreSecretMissing", true, "RestoreSecretMissing"),
+    ("Ready", "False", "StandbyBehind", true, "StandbyBehind"),
+    ("BackupReady", "False", "Lagging", true, "BackupFailed"),
+    ("BackupReady", "False", "Denied", true, "BackupFailed"),
+    ("BackupReady", "False", "Unreachable", true, "BackupFailed"),
+    ("BackupReady", "False", "Misconfigured", true, "BackupFailed"),
+    ("BackupReady", "False", "VerifyFailed", true, "VerifyFailed"),
+    ("BackupReady", "True", "Ready", false, "BackupReady"),
+    ("Reconciling", "False", "Standby", false, "Standby"),
     ("Reconciling", "False", "Hibernated", false, "Hibernated"),
     ("Reconciling", "False", "Paused", false, "Paused"),
 ];
@@ -281,7 +333,7 @@ pub fn of_conditions(before: &KvClusterStatus, after: &KvClusterStatus) -> Vec<S
             .find(|condition| condition.type_ == type_)
             .cloned()
     };
-    let mut said = Vec::new();
+    let mut said = Vec::from_iter(of_timeline(before, after));
     for (type_, status, reason, warning, event) in CONDITIONS {
         let holds = |condition: &Option<ConditionStatus>| {
             condition

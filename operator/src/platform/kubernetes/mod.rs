@@ -8,6 +8,7 @@
 //! | intent, latches, status | the status of the `KvCluster`, compare-and-set, `record.rs` |
 //! | supporting objects | `objects/`, one file per kind, compared by `drift.rs` |
 //! | certificates | Secrets, `tls/` |
+//! | backup verification | the CronJob `<name>-verify`, `verification.rs` |
 //! | time | the API server's clock, `clock.rs` |
 //! | member calls | the admin service on the pod's address, `platform/members.rs` |
 //!
@@ -35,9 +36,11 @@ pub mod objects;
 mod observe;
 mod platform;
 mod record;
+mod restore;
 mod slots;
 mod tls;
 mod unused;
+mod verification;
 mod volumes;
 
 pub use access::connect;

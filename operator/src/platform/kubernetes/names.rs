@@ -46,6 +46,11 @@ impl Names {
         format!("{}-client", self.cluster)
     }
 
+    /// The CronJob that verifies the archive.
+    pub fn verify(&self) -> String {
+        format!("{}-verify", self.cluster)
+    }
+
     pub fn pod(&self, slot: Slot) -> String {
         format!("{}-{slot}", self.cluster)
     }
@@ -83,9 +88,16 @@ impl Names {
 
     /// The same as text, for lists and for the scale subresource.
     pub fn selector_text(&self) -> String {
-        let labels = self.selector();
-        let pairs: Vec<String> = labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
-        pairs.join(",")
+        selector_text(&self.selector())
+    }
+
+    /// The labels that select the pods of [`Self::verify`], and no member.
+    pub fn verify_selector(&self) -> BTreeMap<String, String> {
+        owned(&[
+            ("app.kubernetes.io/name", "quorate-verify"),
+            ("app.kubernetes.io/instance", self.cluster.as_str()),
+            ("app.kubernetes.io/component", "verify"),
+        ])
     }
 
     pub fn labels(&self) -> BTreeMap<String, String> {
@@ -140,6 +152,11 @@ impl Names {
             block_owner_deletion: Some(true),
         }
     }
+}
+
+pub(super) fn selector_text(labels: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<String> = labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
+    pairs.join(",")
 }
 
 fn owned(labels: &[(&str, &str)]) -> BTreeMap<String, String> {

@@ -76,20 +76,14 @@ impl Kubernetes {
         let encryption = encryption(&secrets, (&cluster, &names, &tls), (&record, lives), now_s);
         let membership = self.read_membership(&record, &slots, &nodes).await;
         let auth = self.read_auth(&cluster.spec, &membership).await;
-        let mut live = LiveObjects {
-            names,
-            set,
-            claims: claims.known().cloned().unwrap_or_default(),
-            rendered: Vec::new(),
-            rendered_set: None,
-            around: BTreeMap::new(),
-            secrets: secrets.ok(),
-            now_s,
-        };
+        let restore = self.read_restore(&cluster, &record).await;
+        let mut live = LiveObjects::new(names, set, &claims, secrets.ok(), now_s);
         let voters = voters(&membership, &stored);
-        let objects_due = self
+        let mut objects_due = self
             .compare(&cluster, &mut live, (&record, voters, &tls.0), &pods)
             .await;
+        let verification = self.read_verification(&cluster, &record, &mut live, &mut objects_due);
+        let verification = verification.await;
         let storage = &cluster.spec.storage;
         let volumes = self.volumes(&live.names, storage, &claims, &slots).await;
         let observed = Observed {
@@ -103,6 +97,8 @@ impl Kubernetes {
             objects_due,
             encryption,
             auth,
+            restore,
+            verification,
             now,
             entropy: entropy(),
         };
@@ -336,6 +332,7 @@ impl Kubernetes {
             epoch: record.epoch_due(),
             voters,
             restarted_at: restarted_at.map(String::as_str),
+            exists: record.is_bootstrapped(),
         };
         let rendered = objects::render(&inputs);
         let mut spec = cluster.spec.clone();
@@ -389,7 +386,10 @@ impl Kubernetes {
         Seen::Known(due)
     }
 
-    async fn read_objects(&self, rendered: &[Object]) -> Result<BTreeMap<String, Value>, Error> {
+    pub(super) async fn read_objects(
+        &self,
+        rendered: &[Object],
+    ) -> Result<BTreeMap<String, Value>, Error> {
         let reads = rendered.iter().map(|object| async move {
             let api: Api<DynamicObject> =
                 Api::namespaced_with(self.client.clone(), &self.namespace, &object.resource);
@@ -410,7 +410,7 @@ impl Kubernetes {
     }
 
     /// What differs of the objects around the set, in the order of rendering.
-    fn due(&self, live: &LiveObjects, rendered: &[Object]) -> Vec<String> {
+    pub(super) fn due(&self, live: &LiveObjects, rendered: &[Object]) -> Vec<String> {
         let differs = |object: &&Object| match (&object.body, live.around.get(&object.id)) {
             (None, there) => there.is_some_and(|there| is_ours(there, &live.names)),
             (Some(_), None) => true,

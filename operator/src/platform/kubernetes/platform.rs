@@ -63,6 +63,28 @@ pub struct LiveObjects {
     pub(super) now_s: i64,
 }
 
+impl LiveObjects {
+    /// The rendered objects and those around the set are added when they have been compared.
+    pub(super) fn new(
+        names: Names,
+        set: Seen<Option<Value>>,
+        claims: &Seen<BTreeMap<Slot, PersistentVolumeClaim>>,
+        secrets: Option<Secrets>,
+        now_s: i64,
+    ) -> LiveObjects {
+        LiveObjects {
+            names,
+            set,
+            claims: claims.known().cloned().unwrap_or_default(),
+            rendered: Vec::new(),
+            rendered_set: None,
+            around: BTreeMap::new(),
+            secrets,
+            now_s,
+        }
+    }
+}
+
 pub(super) type Observation = crate::reconcile::Observation<LiveObjects>;
 
 impl Kubernetes {

@@ -2,9 +2,9 @@
 //!
 //! Before every pass, `keep` does the work of the kubelet and the StatefulSet controller. It
 //! detects exits, kills processes that do not stop, removes volumes that are marked for deletion,
-//! writes the reloadable settings, and starts slots that have not run yet. Everything else is a
-//! step (`platform.rs`). Disk I/O blocks, because the files are small and the process has no other
-//! work.
+//! writes the reloadable settings and the backup Secrets, and starts slots that have not run yet.
+//! Everything else is a step (`platform.rs`). Disk I/O blocks, because the files are small and the
+//! process has no other work.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -28,7 +28,8 @@ use super::manifest::{self, Manifest};
 use super::ports::SLOTS_MAX;
 use super::state::{FORMAT, State, StateFile};
 use super::volume::Volume;
-use super::{Error, Ports};
+use super::{Error, Ports, secrets};
+use crate::platform::backup::member_flags;
 use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
@@ -192,6 +193,9 @@ impl Local {
                 }
             }
         }
+        if all_ended {
+            secrets::clear(&self.secrets_dir())?;
+        }
         Ok(all_ended)
     }
 
@@ -213,6 +217,14 @@ impl Local {
     /// What members take while they run.
     fn settings_file(&self) -> PathBuf {
         self.dir.join("settings")
+    }
+
+    fn secrets_dir(&self) -> PathBuf {
+        self.dir.join("backup-secrets")
+    }
+
+    fn backup_flags(&self) -> Vec<String> {
+        member_flags(&self.cluster.spec, &self.secrets_dir().to_string_lossy())
     }
 
     pub(super) fn keeper(&mut self, slot: Slot) -> Result<&mut Keeper, Error> {
@@ -268,6 +280,12 @@ impl Local {
         }
     }
 
+    /// `usable` has reported Secrets that cannot be read. Members then report the missing files.
+    fn push_secrets(&self) -> Result<(), Error> {
+        let found = secrets::read(&self.state.manifest, &self.cluster).unwrap_or_default();
+        secrets::write(&self.secrets_dir(), &self.cluster, &found)
+    }
+
     /// The manifest as it is now, if it can take the place of the one in force.
     fn usable(&self) -> Result<KvCluster, String> {
         let cluster = self.manifest.content.clone()?;
@@ -285,6 +303,7 @@ impl Local {
         resource.status = Some(self.state.status.clone());
         validate(&resource, &record, self.settings)
             .map_err(|invalid| format!("{shown}: {invalid}"))?;
+        secrets::read(&self.manifest.text, &cluster).map_err(|why| format!("{shown}: {why}"))?;
         let (size, before) = (&cluster.spec.storage.size, &self.cluster.spec.storage.size);
         if quantity::bytes(size) < quantity::bytes(before) {
             return Err(format!(
@@ -300,6 +319,7 @@ impl Local {
         self.accept()?;
         let now = now();
         self.push_settings()?;
+        self.push_secrets()?;
         for slot in (0..SLOTS_MAX).map(Slot) {
             let wanted = self.state.slots.is_some_and(|count| slot.0 < count);
             let volume = Volume::of(&self.slot_dir(slot));
@@ -351,11 +371,14 @@ impl Local {
 
     /// Names all that members take only when they begin: those of another one are outdated.
     pub(super) fn revision(&self) -> String {
-        let told = json!({
+        let mut told = json!({
             "basePort": self.state.base_port,
             "config": settings::cold(&self.cluster.spec),
             "restartedAt": self.cluster.annotations().get(ANNOTATION_RESTARTED_AT),
         });
+        if self.cluster.spec.archive().is_some() {
+            told["backup"] = json!(self.backup_flags());
+        }
         digest(told.to_string().as_bytes())
     }
 
@@ -376,6 +399,7 @@ impl Local {
         for (name, value) in settings::cold(&self.cluster.spec) {
             flag(&name, &value);
         }
+        args.extend(self.backup_flags().into_iter().map(OsString::from));
         args
     }
 

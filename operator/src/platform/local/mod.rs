@@ -15,6 +15,7 @@
 //! ```text
 //! DIR/lock                held by the running operator; contains its PID
 //! DIR/state.json          manifest, process count, status
+//! DIR/backup-secrets/     the Secrets of spec.backup, while members run
 //! DIR/slot-N/life.json    the process and its state
 //! DIR/slot-N/log          the output of the process
 //! DIR/slot-N/volume/      stamp.json and data/, the node's data directory
@@ -32,6 +33,7 @@ mod platform;
 mod ports;
 mod process;
 mod run;
+mod secrets;
 mod state;
 mod volume;
 

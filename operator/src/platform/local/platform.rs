@@ -19,7 +19,7 @@ use crate::ids::{Slot, SlotUid};
 use crate::manifest;
 use crate::observed::{
     AuthView, InstanceView, LifeState, MembershipView, NodeState, NodeView, ObjectView, Observed,
-    Pending, Seen, SlotsView, VolumeView,
+    Pending, RestoreSource, Seen, SlotsView, Verification, VolumeView,
 };
 use crate::plan::Step;
 use crate::platform::auth::declaration;
@@ -27,6 +27,7 @@ use crate::platform::calls::who_can_say;
 use crate::platform::io::{entropy, now};
 use crate::platform::members::leader_slot;
 use crate::platform::members::{Answer, IDENTITY_TIMEOUT};
+use crate::platform::restore::{self, Source};
 use crate::reconcile::{Observation, Platform};
 use crate::record::Record;
 use crate::validate::SettingsCheck;
@@ -163,6 +164,25 @@ impl Local {
         seen
     }
 
+    async fn auth(&mut self, cluster: &KvCluster, membership: &Seen<MembershipView>) -> AuthView {
+        let Some(spec) = &cluster.spec.auth else {
+            return AuthView::Undeclared;
+        };
+        let secrets = manifest::secrets(&self.state.manifest, cluster, spec.secret_names());
+        let declaration = secrets.and_then(|secrets| declaration(spec, &secrets));
+        let declaration = declaration.map_err(with_secret_hint);
+        self.admin.compare_auth(membership, declaration).await
+    }
+
+    fn restore(&mut self, cluster: &KvCluster, record: &Record) -> RestoreSource {
+        let Some(spec) = restore::wanted(cluster, record) else {
+            return RestoreSource::Unused;
+        };
+        let secrets = manifest::secrets(&self.state.manifest, cluster, spec.access.secret_names());
+        let source = secrets.and_then(|secrets| Source::new(spec, &secrets, &self.state.uid.0));
+        self.admin.prepare_restore(source.map_err(with_secret_hint))
+    }
+
     /// Writes the records as they are after this step.
     fn record(&mut self, step: &Step) -> Result<(), Error> {
         let mut status = self.state.status.clone();
@@ -231,20 +251,8 @@ impl Platform for Local {
         let record = self.state.status.record();
         let nodes = self.nodes().await;
         let membership = self.membership(&record, &nodes).await;
-        let auth = match &cluster.spec.auth {
-            Some(spec) => {
-                let secrets = manifest::secrets(&self.state.manifest, &cluster);
-                let declaration = secrets.and_then(|secrets| declaration(spec, &secrets));
-                let declaration = declaration.map_err(|why| {
-                    format!(
-                        "{why} For a local cluster, add the Secret to the \
-                        manifest as another YAML document."
-                    )
-                });
-                self.admin.compare_auth(&membership, declaration).await
-            }
-            None => AuthView::Undeclared,
-        };
+        let auth = self.auth(&cluster, &membership).await;
+        let restore = self.restore(&cluster, &record);
         let volumes = match self.volumes() {
             Ok(volumes) => Seen::Known(volumes),
             Err(error) => Seen::Unknown(error.to_string()),
@@ -279,6 +287,8 @@ impl Platform for Local {
             objects_due: Seen::Known(Vec::new()),
             encryption: Encryption::NotOffered,
             auth,
+            restore,
+            verification: Seen::Known(Verification::Off),
             budget_due: false,
             now: now(),
             entropy: entropy(),
@@ -337,7 +347,8 @@ impl Platform for Local {
                 self.keeper(*slot)?.stop(uid, now())
             }
             Step::RestartSlot { slot, uid } => self.restart(*slot, uid),
-            Step::Bootstrap { .. }
+            Step::Restore { .. }
+            | Step::Bootstrap { .. }
             | Step::Recover { .. }
             | Step::MemberAdd { .. }
             | Step::Join { .. }
@@ -369,6 +380,10 @@ impl Platform for Local {
             ..self.state.clone()
         })
     }
+}
+
+fn with_secret_hint(why: String) -> String {
+    why + " For a local cluster, add the Secret to the manifest as another YAML document."
 }
 
 /// What stands for a slot in which nothing has begun. `epoch` is the one that is due then.

@@ -65,6 +65,8 @@ pub struct Progress<'a> {
     pub manifest_error: Option<&'a str>,
     /// The cluster is as the manifest in force wants it.
     pub converged: bool,
+    /// The URL of the archive, if the manifest schedules its verification. No CronJob runs locally.
+    pub unverified: Option<&'a str>,
 }
 
 /// Who is told about each pass.
@@ -175,6 +177,7 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
         Some((None, None)) => String::new(),
     };
     let (doing, error) = told(doing, pass.failure.as_ref());
+    let spec = &pass.cluster.spec;
     Progress {
         name: local.name(),
         status: &pass.status,
@@ -182,6 +185,7 @@ fn progress<'a>(local: &'a Local, pass: &'a Pass<Error>) -> Progress<'a> {
         error,
         manifest_error: local.unreadable(),
         converged: converged(pass) && local.unreadable().is_none(),
+        unverified: spec.verify_schedule().and(spec.archive()).map(|it| it.url),
     }
 }
 
@@ -200,15 +204,14 @@ fn foremost(plan: &Plan) -> Option<&Note> {
     plan.notes.iter().find(ending).or(plan.notes.first())
 }
 
-/// Whether nothing is left to do. A cluster that is paused or asleep as asked is where it should be
-/// as well.
+/// Whether nothing is left to do. A cluster that is paused, asleep or a standby as asked is where
+/// it should be as well.
 fn converged(pass: &Pass<Error>) -> bool {
     let Some(plan) = pass.plan.as_ref().filter(|plan| plan.step.is_none()) else {
         return false;
     };
-    let asked_to_rest = |reason| matches!(reason, Reason::Paused | Reason::Hibernated);
     if !plan.notes.is_empty() {
-        return plan.notes.iter().all(|note| asked_to_rest(note.reason));
+        return plan.notes.iter().all(|note| note.reason.is_requested());
     }
     let mut conditions = pass.status.conditions.iter();
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")

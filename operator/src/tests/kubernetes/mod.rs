@@ -4,6 +4,7 @@
 use crate::sim::api;
 
 mod auth;
+mod backup;
 mod certificates;
 mod clocks;
 mod hazards;
@@ -15,6 +16,7 @@ mod passes;
 mod recover;
 mod refused;
 mod requests;
+mod restore;
 mod sets;
 mod settings;
 mod status;

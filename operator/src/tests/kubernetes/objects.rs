@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::crd::KvCluster;
 use crate::ids::ObjectUid;
 use crate::platform::kubernetes::Names;
-use crate::platform::kubernetes::objects::{Inputs, render, set};
+use crate::platform::kubernetes::objects::{Inputs, render, set, verification};
 use serde_json::{Value, json};
 
 fn names() -> Names {
@@ -38,9 +38,13 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
         epoch: 1,
         voters,
         restarted_at: None,
+        exists: true,
     };
     let mut text = String::new();
-    for object in render(&inputs).expect("rendered") {
+    let verifies = cluster.spec.verify_schedule().is_some();
+    let verification = verification(&inputs).expect("rendered").into_iter();
+    let objects = render(&inputs).expect("rendered").into_iter();
+    for object in objects.chain(verification.filter(|_| verifies)) {
         let _ = writeln!(text, "# {}", object.id);
         match object.body {
             Some(body) => {
@@ -108,6 +112,19 @@ fn cluster_with_every_field_set_renders_as_committed() {
 }
 
 #[test]
+fn cluster_with_backup_renders_as_committed() {
+    let spec = json!({
+        "tls": {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}},
+        "version": "0.3.1",
+        "extraVolumes": [{"volume": {"name": "token", "emptyDir": {}}, "mountPath": "/token"}],
+        "backup": {"url": "s3://backups/orders", "endpoint": "https://s3.example.com:9000",
+            "region": "north", "caSecretName": "ca", "credentials": {"ambient": true},
+            "encryption": {"secretName": "keys"}, "interval": "2s", "retention": 0},
+    });
+    check("backup.yaml", &yaml(&cluster(&spec), 3));
+}
+
+#[test]
 fn fields_that_do_not_concern_pods_leave_the_template_alone() {
     let names = names();
     let template = |spec: &serde_json::Value, voters| {
@@ -118,6 +135,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
             epoch: 1,
             voters,
             restarted_at: None,
+            exists: true,
         };
         let set = set(&inputs).expect("rendered");
         (set.digest, set.inputs)
@@ -133,9 +151,15 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
         json!({"quotaBackendBytes": 1_000_000_000}),
         json!({"autoCompaction": {"mode": "Revision", "retention": "1000"}}),
         json!({"config": {"log-level": "debug"}}),
+        json!({"bootstrap": {"restore": {"url": "file:///a", "encryption": {"secretName": "a"}}}}),
     ] {
         assert_eq!(template(&same, 7), before, "{same} rolls the cluster");
     }
+    // Earlier operators read only `onDelete` of what the first release stored.
+    let stored = json!({"onDelete": false, "retention": {"count": 7}, "suspend": false});
+    let stored = template(&json!({"backup": stored}), 1);
+    assert_eq!(stored, template(&json!({"backup": {"onDelete": false}}), 1));
+    assert_eq!(stored.0, before.0);
     for other in [
         json!({"config": {"election-timeout": "2000"}}),
         json!({"image": {"tag": "next"}}),
@@ -167,6 +191,7 @@ fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
             epoch: 1,
             voters,
             restarted_at: None,
+            exists: true,
         };
         let objects = render(&inputs).expect("rendered");
         let budget = objects
@@ -196,6 +221,7 @@ fn the_pod_keeps_to_the_restricted_profile() {
         epoch: 1,
         voters: 0,
         restarted_at: None,
+        exists: true,
     };
     let set = set(&inputs).expect("rendered").body;
     let pod = &set["spec"]["template"]["spec"];
@@ -232,6 +258,7 @@ fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String,
         epoch: 1,
         voters: 3,
         restarted_at: None,
+        exists: true,
     };
     let objects = render(&inputs).expect("rendered").into_iter();
     let objects = objects.filter_map(|object| Some((object.id, object.body?)));

@@ -65,6 +65,11 @@ impl<'a> Operator<'a> {
     /// One pass of an operator that outlives what fails in it.
     pub(super) async fn try_pass(&mut self) {
         self.around.settle();
+        self.reconcile().await;
+    }
+
+    /// The same without running the controllers and the kubelet first.
+    pub(super) async fn reconcile(&mut self) {
         // What it came to is in the status.
         let _ = reconcile(&mut self.platform, &mut self.memory).await;
     }
@@ -255,6 +260,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("storageclasses", &["get"]),
     ("secrets", &["get", "create", "patch", "delete"]),
     ("certificates", &["get", "create", "patch", "delete"]),
+    ("cronjobs", &["get", "create", "patch", "delete"]),
     ("events", &["list"]),
     ("persistentvolumes", &["get"]),
     ("nodes", &["get", "list"]),
@@ -266,6 +272,10 @@ async fn operator_needs_only_the_rights_of_its_role() {
     let mut operator = serving(&around, 3).await;
     edit(&around, &replicas(1));
     operator.converged().await;
+    for backup in [json!({"url": "file:///backup"}), Value::Null] {
+        edit(&around, &json!({"spec": {"backup": backup}}));
+        operator.passes(30).await;
+    }
     for (verb, resource) in &around.api.store().calls {
         let row = ALLOWED.iter().find(|(name, _)| name == resource);
         let allowed = row.is_some_and(|(_, verbs)| verbs.contains(&verb.as_str()));

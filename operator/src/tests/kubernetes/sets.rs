@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
 use quorate_api::admin::v1::change_response::Outcome;
+use quorate_api::backup::v1::State as BackupState;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
@@ -102,6 +103,16 @@ pub struct Group {
     pub ahead_s: BTreeMap<u8, i64>,
     /// The users and roles that it was last told to have.
     pub auth: Option<pb::DeclareAuthRequest>,
+    /// What every member reports about the archive.
+    pub backup: Option<BackupState>,
+    /// The last revision in the archive, or `None` if it is empty.
+    pub archive_end: Option<i64>,
+    /// The last restore request, and the UID of the pod that remembers it.
+    pub restore: Option<(String, pb::RestoreRequest)>,
+    /// The restored revision that the cluster started with.
+    pub created_with: Option<i64>,
+    /// By slot: the UID of the pod that runs.
+    pod_uids: BTreeMap<u8, String>,
 }
 
 impl Group {
@@ -156,6 +167,28 @@ impl Group {
             self.leader = next.unwrap_or(0);
             self.term += 1;
         }
+    }
+
+    /// A model node downloads the archive in no time.
+    fn restore_progress(&self, slot: u8) -> Option<pb::RestoreProgress> {
+        let (pod, request) = self.restore.as_ref()?;
+        let remembers = self.pod_uids.get(&slot) == Some(pod) && self.of(slot)?.joined.is_none();
+        let (state, message) = match self.archive_end {
+            Some(_) if request.follow => (pb::RestoreState::Following, ""),
+            Some(_) => (pb::RestoreState::Ready, ""),
+            None if request.allow_empty => (pb::RestoreState::Empty, ""),
+            None => (pb::RestoreState::Failed, "there is no backup"),
+        };
+        let revision = self.archive_end.unwrap_or(0);
+        remembers.then(|| pb::RestoreProgress {
+            token: request.token.clone(),
+            state: state.into(),
+            message: message.to_owned(),
+            position: format!("at-{revision}"),
+            revision,
+            unix_ms: 1_500,
+            ..pb::RestoreProgress::default()
+        })
     }
 
     /// Deleted pods end.
@@ -310,6 +343,11 @@ impl Admin for Node {
                 .map(|text| quorate_api::settings::digest(text.as_bytes()))
                 .unwrap_or_default(),
             room: group.room.get(&self.slot).copied(),
+            backup: group.backup.clone().map(|state| BackupState {
+                uploads: group.leader == member_id,
+                ..state
+            }),
+            restore: group.restore_progress(self.slot),
             ..pb::IdentityResponse::default()
         }))
     }
@@ -381,15 +419,31 @@ impl Admin for Node {
         })
     }
 
-    async fn restore(&self, _: Request<pb::RestoreRequest>) -> Answer<pb::RestoreResponse> {
-        Err(Status::unimplemented("the operator does not restore"))
+    async fn restore(&self, request: Request<pb::RestoreRequest>) -> Answer<pb::RestoreResponse> {
+        self.faulty(|| {
+            let mut group = self.group()?;
+            assert_eq!(group.bootstraps, 0, "a restore over an existing cluster");
+            group.restore = Some((group.pod_uids[&self.slot].clone(), request.into_inner()));
+            Ok(Response::new(pb::RestoreResponse {}))
+        })
     }
 
     async fn bootstrap_restored(
         &self,
-        _: Request<pb::BootstrapRestoredRequest>,
+        request: Request<pb::BootstrapRestoredRequest>,
     ) -> Answer<pb::BootstrapResponse> {
-        Err(Status::unimplemented("the operator does not restore"))
+        let request = request.into_inner();
+        let progress = self.group()?.restore_progress(self.slot);
+        let is_ready = |it: &pb::RestoreProgress| it.state() == pb::RestoreState::Ready;
+        let Some(progress) = progress.filter(|it| is_ready(it) && it.position == request.position)
+        else {
+            return Err(Status::failed_precondition("the directory has other data"));
+        };
+        let bootstrap = Request::new(request.bootstrap.expect("a bootstrap request"));
+        let answer = self.bootstrap(bootstrap).await;
+        let mut group = self.group()?;
+        group.created_with = (group.bootstraps > 0).then_some(progress.revision);
+        answer
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinResponse> {
@@ -735,6 +789,9 @@ impl Around {
                 .to_owned();
             running.insert(slot, (name.clone(), uid.clone()));
             told.insert(slot, epoch_of(&pod));
+            group
+                .pod_uids
+                .insert(slot, pod["metadata"]["uid"].to_string());
             let fresh = Directory {
                 id: format!("directory-of-{uid}"),
                 joined: None,

@@ -3,7 +3,7 @@
 //! Compiled twice: into the tests, and into the example that prints the document.
 
 /// Hazards of the catalogue.
-pub const HAZARDS: u8 = 76;
+pub const HAZARDS: u8 = 82;
 
 /// One hazard.
 pub struct Row {
@@ -82,6 +82,7 @@ pub enum Fault {
     BadSecret,
     Refused,
     ClocksDiffer,
+    BucketFails,
 }
 
 impl Fault {
@@ -125,6 +126,7 @@ impl Fault {
             Fault::BadSecret => "a Secret that is missing or wrong",
             Fault::Refused => "Kubernetes rejects an object",
             Fault::ClocksDiffer => "clock skew",
+            Fault::BucketFails => "bucket empty or unavailable",
         }
     }
 }
@@ -174,6 +176,8 @@ const HAZARD: &str = "operator/src/tests/kubernetes/hazards.rs";
 const CERTIFICATES: &str = "operator/src/tests/kubernetes/certificates.rs";
 const MARKS: &str = "operator/src/tests/kubernetes/marks.rs";
 const OBJECTS: &str = "operator/src/tests/kubernetes/objects.rs";
+const BACKUP: &str = "operator/src/tests/kubernetes/backup.rs";
+const RESTORE: &str = "operator/src/tests/kubernetes/restore.rs";
 const CONVERGENCE: &str = "operator/src/tests/convergence.rs";
 const ACCESS: &str = "operator/src/platform/kubernetes/access.rs";
 const WATCH: &str = "operator/src/process/watch.rs";
@@ -637,5 +641,40 @@ pub const ROWS: &[Row] = &[
         "admission policies also protect the PVCs and the namespace",
         &[Fault::ClaimLost], &[
         elsewhere("e2e/src/scenarios/namespace.rs", "protect_and_recover"),
+    ]),
+    row(77, "A restore ends in an empty cluster",
+        "the source is latched with the identity, and only `ifEmpty: New` accepts an empty archive",
+        &[Fault::SpecFlip, Fault::BucketFails], &[
+        script("h77_restore_removed", "RemovedRestoreIsNew"),
+        elsewhere(RESTORE, "h77_empty_archive_creates_a_cluster_only_if_the_spec_allows_it"),
+    ]),
+    row(78, "A cluster starts with other data than the restore requests",
+        "the node's token must match the request, and the bootstrap names the restored position",
+        &[Fault::SpecFlip, Fault::Kill, Fault::CrashAtEffect, Fault::ReplyLost], &[
+        script("h78_restore_changed_when_complete", "AnyRestoreToken"),
+        elsewhere(RESTORE, "h78_restore_survives_a_fault_at_any_write_or_call"),
+        elsewhere("e2e/src/scenarios/backup.rs", "restore_while_the_operator_is_killed"),
+    ]),
+    row(79, "A standby stops following after it loses its volume",
+        "until the bootstrap is latched, a new volume only starts the restore over",
+        &[Fault::ClaimLost, Fault::Wipe], &[
+        script("h79_restore_volume_lost", "RestoreKeepsLostVolume"),
+        elsewhere(RESTORE, "h79_standby_survives_updates_hibernation_and_a_lost_volume"),
+    ]),
+    row(80, "A failing backup makes the cluster unready or blocks a repair",
+        "backup Secrets are optional volumes, and Ready waits only for the first base",
+        &[Fault::BucketFails, Fault::BadSecret], &[
+        test(BACKUP, "h80_ready_waits_only_for_the_first_base", "ReadyFollowsBackup"),
+    ]),
+    row(81, "BackupReady changes with every election",
+        "the last report stays until the new leader has read the archive",
+        &[Fault::LeaderMoves], &[
+        test(BACKUP, "h81_elections_and_writes_do_not_rewrite_the_status", "BackupForgotten"),
+    ]),
+    row(82, "An operator that cannot manage CronJobs stops managing clusters",
+        "only clusters with a backup read a CronJob, and it is applied last",
+        &[Fault::Refused, Fault::ReadFails], &[
+        elsewhere(BACKUP, "h82_cluster_without_backup_needs_no_permission_for_cron_jobs"),
+        elsewhere(BACKUP, "h82_rejected_or_unreadable_cron_job_delays_no_update"),
     ]),
 ];

@@ -1,6 +1,8 @@
 //! A small model of the operator's environment: slots, volumes, data directories, and a membership
 //! with compare-and-set. It rejects what a node rejects and asserts the protocol invariants.
 
+pub mod restore;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::Encryption;
@@ -13,7 +15,7 @@ use crate::ids::{
 use crate::observed::{
     Death, Entropy, Growth, InstanceView, LifeState, LogEnd, MemberView, MembershipView, NodeState,
     NodeView, ObjectView, Observed, Refusing, Role, Seen, SettingsView, Shortage, SlotsView, Stamp,
-    VolumeView,
+    Verification, VolumeView,
 };
 use crate::plan::{Failed, Plan, Step, plan, quorum};
 use crate::record::{LastMember, OperationKind, Record};
@@ -36,6 +38,7 @@ pub struct Life {
     pub settings: SettingsView,
     /// It carries the labels by which it is found.
     pub labelled: bool,
+    pub restore: Option<restore::Request>,
 }
 
 #[derive(Clone)]
@@ -51,6 +54,8 @@ pub struct Volume {
     pub mounted_by: Option<(u64, UnixMs)>,
     /// Whose data it holds.
     pub joined: Option<(ClusterUuid, MemberId)>,
+    /// The revision that was restored into it.
+    pub restored: Option<i64>,
     /// Of which epoch.
     pub epoch: u64,
     /// It carries the labels by which it is found.
@@ -136,6 +141,7 @@ pub struct World {
     pub objects_due: Vec<String>,
     /// Whether requests stay, as in a file.
     pub requests_stay: bool,
+    pub archive: restore::Archive,
     bootstraps: u32,
     homes: BTreeMap<MemberId, u64>,
 }
@@ -181,6 +187,11 @@ impl World {
             failed: Vec::new(),
             objects_due: Vec::new(),
             requests_stay: false,
+            archive: restore::Archive {
+                bucket: restore::Bucket::Good,
+                end: 70,
+                source: Some("first".to_owned()),
+            },
             bootstraps: 0,
             homes: BTreeMap::new(),
         }
@@ -256,6 +267,7 @@ impl World {
                         stopping: false,
                         settings: taken(&self.desired),
                         labelled: true,
+                        restore: None,
                     },
                 );
             }
@@ -279,6 +291,11 @@ impl World {
                 volume.mounted_by = None;
             }
         }
+        self.download();
+        self.elect();
+    }
+
+    fn elect(&mut self) {
         let leads = self.group.as_ref().is_some_and(|group| {
             group
                 .members
@@ -355,7 +372,9 @@ impl World {
         };
         InstanceView {
             uid: SlotUid(format!("p{}", life.uid)),
-            ready: state == LifeState::Running && (self.group.is_none() || self.has_quorum()),
+            ready: state == LifeState::Running
+                && life.restore.as_ref().is_none_or(|_| self.group.is_some())
+                && (self.group.is_none() || self.has_quorum()),
             state,
             volume: life.volume.map(|uid| VolumeUid(format!("v{uid}"))),
             label: format!("example-{slot}"),
@@ -415,6 +434,8 @@ impl World {
             objects_due: Seen::Known(self.objects_due.clone()),
             budget_due: false,
             auth: crate::observed::AuthView::Undeclared,
+            restore: self.restore_source(),
+            verification: Seen::Known(Verification::Off),
             encryption: self.encryption.clone(),
             now: UnixMs(self.now),
             entropy: Entropy {
@@ -503,6 +524,8 @@ impl World {
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
             shortage: self.short.get(&slot).copied(),
+            backup: None,
+            restore: self.restore_view(slot).filter(|_| volume.joined.is_none()),
         })
     }
 
@@ -677,6 +700,7 @@ impl World {
             capacity: self.desired.storage_bytes,
             mounted_by: None,
             joined: None,
+            restored: None,
             epoch: 0,
             labelled: true,
         };
@@ -755,7 +779,7 @@ impl World {
         !self.jammed && self.alive(*id) && !self.lagging.contains(id)
     }
 
-    /// The steps of a recovery, which no quorum has a say in; `None` for any other.
+    /// The steps that need no quorum; `None` for any other.
     fn request(&mut self, step: &Step) -> Option<Result<(), String>> {
         if let Step::DropRequest { annotation, value } = step {
             let others =
@@ -775,19 +799,28 @@ impl World {
                 cluster_uuid,
                 epoch,
             } => Some(self.recover(*slot, *cluster_uuid, *epoch)),
+            Step::Restore { slot, token, mode } => {
+                self.lives.get_mut(slot)?.restore = Some(restore::Request {
+                    token: token.clone(),
+                    mode: *mode,
+                    is_complete: false,
+                });
+                Some(Ok(()))
+            }
+            Step::Bootstrap {
+                slot,
+                cluster_uuid,
+                member,
+                restored,
+            } => {
+                let checked = self.check_data(*slot, restored.as_ref());
+                Some(checked.and_then(|()| self.bootstrap(*slot, *cluster_uuid, *member)))
+            }
             _ => None,
         }
     }
 
     fn change(&mut self, step: &Step) -> Result<(), String> {
-        if let Step::Bootstrap {
-            slot,
-            cluster_uuid,
-            member,
-        } = step
-        {
-            return self.bootstrap(*slot, *cluster_uuid, *member);
-        }
         if let Step::Join {
             slot,
             cluster_uuid,
@@ -1003,7 +1036,7 @@ impl World {
     pub fn wipe(&mut self, slot: Slot, stamp: bool) {
         let directory = self.draw();
         if let Some(volume) = self.volumes.get_mut(&slot) {
-            volume.joined = None;
+            (volume.joined, volume.restored) = (None, None);
             volume.directory = directory;
             if stamp {
                 volume.stamp = None;

@@ -6,6 +6,7 @@
 //! Must not know: clients, live objects.
 
 mod account;
+mod backup;
 mod budget;
 mod config;
 pub mod copies;
@@ -16,6 +17,7 @@ mod services;
 mod set;
 mod settings;
 mod tls;
+mod verify;
 
 pub use config::{read_by, unused};
 
@@ -30,6 +32,7 @@ use crate::crd::KvClusterSpec;
 
 pub use issuer::{GROUP as ISSUER_GROUP, unwanted as unwanted_certificates};
 pub use set::{INPUTS, Set, set};
+pub use verify::render as verification;
 
 /// Annotation: the digest of what we rendered.
 pub const RENDERED: &str = "quorate.dev/rendered";
@@ -43,6 +46,8 @@ pub struct Inputs<'a> {
     pub voters: u32,
     /// When a human last asked for all pods to be restarted.
     pub restarted_at: Option<&'a str>,
+    /// The cluster has been created, so it needs no access to the source of a restore.
+    pub exists: bool,
 }
 
 /// One object around the set, or the wish that there is none.

@@ -18,16 +18,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{LABEL_EPOCH, PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
-use super::{Inputs, config, settings, tls};
+use super::{Inputs, backup, config, settings, tls};
 use crate::crd::{
     ANNOTATION_RESTARTED_AT, ImageSpec, KvClusterSpec, MEMBER_CONTAINER, PullPolicy, TlsMode,
 };
+use crate::platform::backup::member_flags;
 
 /// The user and group of the process and of its files.
 const USER: i64 = 65_532;
 /// Where the volume is mounted; the node's directory is in it, because the root of a volume may
 /// hold what is not ours (`lost+found`).
-const MOUNT: &str = "/var/lib/quorate";
+pub(super) const MOUNT: &str = "/var/lib/quorate";
 /// Seconds between the pod leaving the Services and the node being told to stop.
 const LEAVE_S: i64 = 2;
 /// Selects the container that `kubectl logs` and `kubectl exec` use.
@@ -49,8 +50,6 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
     let mut containers = vec![container(inputs)];
     containers.extend(spec.sidecars.iter().map(restricted));
     let scheduling = &spec.scheduling;
-    let account = spec.service_account_name.as_ref();
-    let secrets = spec.image.pull_secrets.iter();
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels),
@@ -58,29 +57,36 @@ pub(super) fn template(inputs: &Inputs) -> PodTemplateSpec {
             ..ObjectMeta::default()
         }),
         spec: Some(PodSpec {
-            service_account_name: Some(account.unwrap_or(&names.cluster).clone()),
-            automount_service_account_token: Some(false),
-            enable_service_links: Some(false),
-            security_context: Some(pod_security(spec)),
             termination_grace_period_seconds: Some(spec.termination_grace_period_seconds),
             init_containers: Some(spec.init_containers.iter().map(restricted).collect()),
             containers,
             volumes: Some(volumes(inputs)),
-            image_pull_secrets: Some(
-                secrets
-                    .map(|secret| LocalObjectReference {
-                        name: secret.name.clone(),
-                    })
-                    .collect(),
-            ),
-            node_selector: Some(scheduling.node_selector.clone()),
-            tolerations: Some(scheduling.tolerations.clone()),
             affinity: Some(scheduling.affinity.clone().unwrap_or_else(|| apart(inputs))),
             topology_spread_constraints: Some(spread(inputs)),
             priority_class_name: scheduling.priority_class_name.clone(),
-            scheduler_name: scheduling.scheduler_name.clone(),
-            ..PodSpec::default()
+            ..common_spec(inputs)
         }),
+    }
+}
+
+/// The part of a pod that the members and the verification share.
+pub(super) fn common_spec(inputs: &Inputs) -> PodSpec {
+    let (spec, scheduling) = (inputs.spec, &inputs.spec.scheduling);
+    let account = spec.service_account_name.as_ref();
+    let secrets = spec.image.pull_secrets.iter();
+    let secrets = secrets.map(|secret| LocalObjectReference {
+        name: secret.name.clone(),
+    });
+    PodSpec {
+        service_account_name: Some(account.unwrap_or(&inputs.names.cluster).clone()),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        security_context: Some(pod_security(spec)),
+        image_pull_secrets: Some(secrets.collect()),
+        node_selector: Some(scheduling.node_selector.clone()),
+        tolerations: Some(scheduling.tolerations.clone()),
+        scheduler_name: scheduling.scheduler_name.clone(),
+        ..PodSpec::default()
     }
 }
 
@@ -96,12 +102,13 @@ fn image(image: &ImageSpec, version: &str) -> String {
 fn volumes(inputs: &Inputs) -> Vec<Volume> {
     let mut volumes = tls::volumes(inputs);
     volumes.push(settings::volume(inputs));
+    volumes.extend(backup::volumes(inputs.spec));
     let extra = inputs.spec.extra_volumes.iter();
     volumes.extend(extra.map(|extra| extra.volume.clone()));
     volumes
 }
 
-fn variables(spec: &KvClusterSpec) -> Vec<EnvVar> {
+pub(super) fn variables(spec: &KvClusterSpec) -> Vec<EnvVar> {
     let mut env = vec![EnvVar {
         name: "POD_NAME".to_owned(),
         value_from: Some(EnvVarSource {
@@ -125,15 +132,20 @@ fn mounts(inputs: &Inputs) -> Vec<VolumeMount> {
     }];
     mounts.extend(tls::mounts(inputs));
     mounts.push(settings::mount());
-    mounts.extend(inputs.spec.extra_volumes.iter().filter_map(|extra| {
+    mounts.extend(backup::mounts(inputs.spec));
+    mounts.extend(extra_mounts(inputs.spec));
+    mounts
+}
+
+pub(super) fn extra_mounts(spec: &KvClusterSpec) -> impl Iterator<Item = VolumeMount> {
+    spec.extra_volumes.iter().filter_map(|extra| {
         Some(VolumeMount {
             name: extra.volume.name.clone(),
             mount_path: extra.mount_path.clone()?,
             read_only: Some(extra.read_only),
             ..VolumeMount::default()
         })
-    }));
-    mounts
+    })
 }
 
 /// Gives a container from the spec the member's default security context, so that the pod still
@@ -145,19 +157,28 @@ fn restricted(container: &Container) -> Container {
     }
 }
 
-fn container(inputs: &Inputs) -> Container {
-    let spec = inputs.spec;
+/// The part of a container that the members and the verification share.
+pub(super) fn common_container(spec: &KvClusterSpec) -> Container {
     let pull = match spec.image.pull_policy {
         PullPolicy::IfNotPresent => "IfNotPresent",
         PullPolicy::Always => "Always",
         PullPolicy::Never => "Never",
     };
     Container {
-        name: MEMBER_CONTAINER.to_owned(),
         image: Some(image(&spec.image, &spec.version)),
         image_pull_policy: Some(pull.to_owned()),
         // What it said last stands in the pod's status, and so in the condition: without logs.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
+        resources: Some(spec.resources.clone()),
+        security_context: Some(container_security(spec.container_security_context.clone())),
+        ..Container::default()
+    }
+}
+
+fn container(inputs: &Inputs) -> Container {
+    let spec = inputs.spec;
+    Container {
+        name: MEMBER_CONTAINER.to_owned(),
         args: Some(arguments(inputs)),
         env: Some(variables(spec)),
         env_from: Some(vec![EnvFromSource {
@@ -173,9 +194,7 @@ fn container(inputs: &Inputs) -> Container {
             port("admin", PORT_ADMIN),
             port("metrics", PORT_METRICS),
         ]),
-        resources: Some(spec.resources.clone()),
         volume_mounts: Some(mounts(inputs)),
-        security_context: Some(container_security(spec.container_security_context.clone())),
         // The port opens when the log has been replayed, which may take a while.
         startup_probe: Some(probe("/livez", 1, 5, 900)),
         // The process only: a lost quorum is no reason to restart a member (H40).
@@ -191,7 +210,7 @@ fn container(inputs: &Inputs) -> Container {
             }),
             ..Lifecycle::default()
         }),
-        ..Container::default()
+        ..common_container(spec)
     }
 }
 
@@ -223,6 +242,7 @@ fn arguments(inputs: &Inputs) -> Vec<String> {
         settings::argument(),
     ];
     arguments.extend(tls::arguments(inputs));
+    arguments.extend(member_flags(inputs.spec, backup::ROOT));
     arguments
 }
 

@@ -1,5 +1,5 @@
 //! The members' NetworkPolicy. It opens the peer port to members, the admin port to the operator,
-//! and the client port as the spec specifies.
+//! and the client port as the spec specifies. Members can reach DNS, each other and their archives.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_METRICS, PORT_PEER};
-use super::{Inputs, Object, absent, present};
+use super::{Inputs, Object, absent, backup, present};
+use crate::crd::RestoreSpec;
 
 /// Policies apply to the port of the DNS pod, which is 5353 on OpenShift.
 const DNS_PORTS: [u16; 2] = [53, 5353];
@@ -36,15 +37,14 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
         ip_block: None,
     };
     let from = |sources: &Vec<NetworkPolicyPeer>| (!sources.is_empty()).then(|| sources.clone());
-    let dns = DNS_PORTS.into_iter();
+    let restore = inputs.spec.restore().filter(|_| !inputs.exists);
+    let archives = [
+        inputs.spec.archive(),
+        restore.and_then(RestoreSpec::archive),
+    ];
+    let buckets = backup::egress(archives.into_iter().flatten());
     let egress = [
-        NetworkPolicyEgressRule {
-            ports: Some(
-                dns.flat_map(|it| [port("UDP", it), port("TCP", it)])
-                    .collect(),
-            ),
-            to: None,
-        },
+        dns(),
         NetworkPolicyEgressRule {
             ports: Some(vec![port("TCP", PORT_PEER)]),
             to: Some(vec![members()]),
@@ -61,20 +61,28 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
                 ingress(PORT_CLIENT, from(&wanted.client_from)),
                 ingress(PORT_METRICS, from(&wanted.metrics_from)),
             ]),
-            egress: Some([&egress[..], &wanted.egress].concat()),
+            egress: Some([&egress[..], &buckets, &wanted.egress].concat()),
         }),
     };
     present(&policy, names.cluster.clone())
 }
 
-fn labels(labels: BTreeMap<String, String>) -> LabelSelector {
+pub(super) fn dns() -> NetworkPolicyEgressRule {
+    let ports = DNS_PORTS.map(|it| [port("UDP", it), port("TCP", it)]);
+    NetworkPolicyEgressRule {
+        ports: Some(ports.concat()),
+        to: None,
+    }
+}
+
+pub(super) fn labels(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector {
         match_labels: Some(labels),
         match_expressions: None,
     }
 }
 
-fn port(protocol: &str, port: u16) -> NetworkPolicyPort {
+pub(super) fn port(protocol: &str, port: u16) -> NetworkPolicyPort {
     NetworkPolicyPort {
         port: Some(IntOrString::Int(i32::from(port))),
         protocol: Some(protocol.to_owned()),

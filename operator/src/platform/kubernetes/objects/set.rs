@@ -117,6 +117,14 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
         client.remove("plaintext");
         client.remove("extraNames");
     }
+    // These change no pod either. The first release stored all but the first in its objects.
+    if let Some(Value::Object(backup)) = spec.get_mut("backup") {
+        backup.retain(|field, value| match field.as_str() {
+            "verifySchedule" | "suspend" | "destination" => false,
+            "retention" => !value.is_object(),
+            _ => true,
+        });
+    }
     let (epoch, restarted_at) = (inputs.epoch, inputs.restarted_at);
     Ok(digest(
         &json!({"spec": spec, "epoch": epoch, "restartedAt": restarted_at}),

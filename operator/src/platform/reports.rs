@@ -1,0 +1,87 @@
+//! Converts a node's reports about its backup and its restore into the operator's types.
+//!
+//! Times are rounded to the second, which is all that the status stores. Texts are cut to the
+//! length that the schema allows, because a longer one would fail every status write.
+
+use quorate_api::admin::v1 as pb;
+use quorate_api::backup::v1::{Health, State};
+
+use crate::crd::{BackupHealth, BackupStatus, RestoreState};
+use crate::ids::UnixMs;
+use crate::observed::RestoreView;
+use crate::record::RestorePoint;
+
+const TEXT_LENGTH_MAX: usize = 1_000;
+/// Progress is rounded down to a multiple of this, so that a restore writes the status rarely.
+const PERCENT_STEP: u8 = 5;
+
+/// Returns `None` unless the member uploads and has read the archive.
+pub(super) fn backup(state: &State) -> Option<BackupStatus> {
+    let health = match state.health() {
+        _ if !state.uploads => return None,
+        Health::Unspecified => return None,
+        Health::Ok => BackupHealth::Ready,
+        Health::NoBase => BackupHealth::NoBase,
+        Health::Lagging => BackupHealth::Lagging,
+        Health::Denied => BackupHealth::Denied,
+        Health::Unreachable => BackupHealth::Unreachable,
+        Health::Misconfigured => BackupHealth::Misconfigured,
+    };
+    // The start is rounded up and the end down, so that both can be used in `restore.at`.
+    let first_time = time(state.first_unix_ms.next_multiple_of(1_000));
+    Some(BackupStatus {
+        url: Some(state.url.clone()),
+        health: Some(health),
+        problem: text(&state.problem),
+        timeline: text(&state.timeline),
+        gap: text(&state.gap),
+        first_revision: revision(state.first_revision),
+        first_time,
+        last_revision: revision(state.last_revision),
+        last_time: time(state.last_unix_ms),
+        last_base_time: time(state.base_unix_ms),
+        update_time: None,
+        verification: None,
+    })
+}
+
+pub(super) fn restore(progress: pb::RestoreProgress) -> RestoreView {
+    let state = match progress.state() {
+        pb::RestoreState::Unspecified | pb::RestoreState::Running => RestoreState::Running,
+        pb::RestoreState::Following => RestoreState::Following,
+        pb::RestoreState::Ready => RestoreState::Restored,
+        pb::RestoreState::Empty => RestoreState::Empty,
+        pb::RestoreState::Failed => RestoreState::Failed,
+    };
+    let done = progress.done_bytes.saturating_mul(100);
+    let percent = done.checked_div(progress.total_bytes);
+    let percent = percent.and_then(|it| u8::try_from(it.min(100)).ok());
+    let percent = percent.filter(|_| state == RestoreState::Running);
+    RestoreView {
+        state,
+        problem: text(&progress.message),
+        percent: percent.map(|it| it - it % PERCENT_STEP),
+        point: RestorePoint {
+            timeline: text(&progress.timeline),
+            revision: revision(progress.revision),
+            time: time(progress.unix_ms),
+        },
+        token: progress.token,
+        position: progress.position,
+    }
+}
+
+/// Returns a text for the middle of a sentence, or `None` if it is empty.
+pub(super) fn text(text: &str) -> Option<String> {
+    let text = text.trim().trim_end_matches('.');
+    (!text.is_empty()).then(|| text.chars().take(TEXT_LENGTH_MAX).collect())
+}
+
+fn revision(revision: i64) -> Option<i64> {
+    Some(revision).filter(|it| *it > 0)
+}
+
+fn time(unix_ms: u64) -> Option<UnixMs> {
+    let ms = i64::try_from(unix_ms).ok().filter(|ms| *ms > 0)?;
+    Some(UnixMs(ms).floor_to_second())
+}

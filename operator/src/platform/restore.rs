@@ -1,0 +1,110 @@
+//! Combines `spec.bootstrap.restore` with the content of its Secrets into a request for a node.
+//!
+//! The request carries the Secrets, so the pod template does not depend on the restore.
+//!
+//! Must not know: where Secrets are stored.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Secret;
+use quorate_api::admin::v1 as pb;
+use quorate_api::settings::digest;
+use serde_json::json;
+
+use super::backup::{CA, KEYS, entries};
+use crate::crd::{IfEmpty, KvCluster, RestoreSpec};
+use crate::plan::RestoreMode;
+use crate::record::Record;
+
+/// A restore request without its mode. It holds credentials, so its `Debug` output is empty.
+#[derive(Clone)]
+pub(super) struct Source {
+    request: pb::RestoreRequest,
+    /// Changes whenever the request does.
+    pub digest: String,
+}
+
+impl std::fmt::Debug for Source {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Source")
+    }
+}
+
+/// Returns the restore of the spec, until the cluster exists. After that its Secrets are not read.
+pub(super) fn wanted<'a>(cluster: &'a KvCluster, record: &Record) -> Option<&'a RestoreSpec> {
+    cluster.spec.restore().filter(|_| !record.is_bootstrapped())
+}
+
+impl Source {
+    /// `secrets` are those that exist, by name. An error is a sentence with the remedy. `salt`
+    /// keeps the digest, which is logged, from identifying a password.
+    pub fn new(
+        spec: &RestoreSpec,
+        secrets: &BTreeMap<String, Secret>,
+        salt: &str,
+    ) -> Result<Source, String> {
+        let access = &spec.access;
+        let entry = |name: Option<&String>, key| {
+            let text = name.map(|name| entry(secrets, name, key)).transpose();
+            text.map(Option::unwrap_or_default)
+        };
+        let credentials = access.credentials_secret().map(|name| texts(secrets, name));
+        let credentials = credentials.transpose()?.unwrap_or_default();
+        let ca = entry(access.ca_secret_name.as_ref(), CA)?;
+        let keys = entry(access.keys_secret(), KEYS)?;
+        let content = json!([salt, spec, credentials, ca, keys]);
+        let request = pb::RestoreRequest {
+            url: spec.url.clone().unwrap_or_default(),
+            endpoint: access.endpoint.clone().unwrap_or_default(),
+            region: access.region.clone().unwrap_or_default(),
+            ca,
+            credentials: credentials.into_iter().collect(),
+            ambient: access.is_ambient(),
+            keys,
+            at: spec
+                .at
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            timeline: spec.timeline.clone().unwrap_or_default(),
+            allow_empty: spec.if_empty == IfEmpty::New,
+            ..pb::RestoreRequest::default()
+        };
+        let digest = digest(content.to_string().as_bytes());
+        Ok(Source { request, digest })
+    }
+
+    pub fn request(&self, token: &str, mode: RestoreMode) -> pb::RestoreRequest {
+        pb::RestoreRequest {
+            token: token.to_owned(),
+            follow: mode == RestoreMode::Follow,
+            force: mode == RestoreMode::Force,
+            ..self.request.clone()
+        }
+    }
+}
+
+/// Returns the entries of a Secret that are text. No credential is binary.
+fn texts(
+    secrets: &BTreeMap<String, Secret>,
+    name: &str,
+) -> Result<BTreeMap<String, String>, String> {
+    let secret = secrets.get(name);
+    let secret = secret.ok_or_else(|| unusable(name, "does not exist"))?;
+    let text = |(key, value): (&str, _)| Some((key.to_owned(), str::from_utf8(value).ok()?.into()));
+    Ok(entries(secret).into_iter().filter_map(text).collect())
+}
+
+fn entry(secrets: &BTreeMap<String, Secret>, name: &str, key: &str) -> Result<String, String> {
+    let text = texts(secrets, name)?
+        .remove(key)
+        .filter(|it| !it.is_empty());
+    text.ok_or_else(|| unusable(name, &format!("has no text in its key `{key}`")))
+}
+
+fn unusable(name: &str, why: &str) -> String {
+    format!(
+        "Secret {name}, which spec.bootstrap.restore refers to, {why}. The restore continues as \
+         soon as the Secret is complete."
+    )
+}
