@@ -9,4 +9,5 @@ mod recover;
 mod terminal;
 mod unknown;
 mod up;
+mod up_backup;
 mod volumes;

@@ -41,6 +41,8 @@ You can edit the manifest while the cluster runs. For example, `replicas: 5` add
 a time until there are five. Ctrl-C stops the members and keeps their data, and the next run \
 resumes from it. If the command is killed, the members keep running and the next run adopts them.
 
+Add the Secrets that the manifest names to the same file, as further YAML documents.
+
 The member with ordinal N uses the client port BASE + 10 * N, where BASE is --base-port. The next \
 two ports are its peer and admin ports. In the status, * marks the leader.
 
@@ -161,6 +163,8 @@ struct Screen {
     last: Option<Picture>,
     /// The last trouble told.
     trouble: String,
+    /// The user has been told that no CronJob verifies the archive.
+    knows_unverified: bool,
 }
 
 /// What one pass left to be shown.
@@ -185,6 +189,7 @@ impl Screen {
             shown: String::new(),
             last: None,
             trouble: String::new(),
+            knows_unverified: false,
         }
     }
 
@@ -259,6 +264,13 @@ impl Screen {
 
 impl Report for Screen {
     fn progress(&mut self, progress: &Progress<'_>) {
+        if let Some(url) = progress.unverified.filter(|_| !self.knows_unverified) {
+            self.knows_unverified = true;
+            self.trouble(&format!(
+                "a local cluster runs no CronJob, so its archive is not verified. Run `quorate \
+                 backup verify {url}` yourself, and set spec.backup.verifySchedule to \"\"."
+            ));
+        }
         let problems = [
             progress.manifest_error.map(str::to_owned),
             progress.error.clone(),
@@ -399,6 +411,9 @@ impl Picture {
         let mut ready = status.members.iter().filter(|member| member.ready);
         if let Some(endpoint) = ready.find_map(|member| member.endpoint.as_ref()) {
             text.push_str(&format!("console: http://{endpoint}/console/\n"));
+        }
+        if let Some(summary) = status.backup_summary() {
+            text.push_str(&(fit(summary) + "\n"));
         }
         text.push('\n');
         for condition in status.main_conditions() {

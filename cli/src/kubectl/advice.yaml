@@ -109,8 +109,10 @@
           commands: ["kubectl quorate recover-quorum {name} {-n}"]
     - reasons: [Unreachable]
       kind: Problem
-      meaning: The operator could not read the membership, a volume, a member or a Secret. It never treats an unreachable member as lost. The phase is `Unknown`, and READY counts the pods that Kubernetes reports as ready.
+      meaning: The operator could not read the membership, a volume, a member or a Secret. It never treats an unreachable member as lost. The phase is `Unknown`, and READY counts the pods that Kubernetes reports as ready. In the condition BackupReady, this reason means that the bucket does not respond to the leader, or responds with an error.
       remedies:
+        - when: The backup cannot be written
+          text: Check the bucket and spec.backup.endpoint. If the endpoint is a Service with another target port, allow that port in spec.networkPolicy.egress.
         - text: Check that the pods are running. If they are, check that the operator can reach them (NetworkPolicy, DNS) and read their Secrets.
           commands: ["kubectl get pods {-n} -l app.kubernetes.io/instance={name}"]
     - reasons: [WouldLoseQuorum]
@@ -268,6 +270,70 @@
       meaning: The client CA is being rotated, and the operator gives applications one day to load the new files.
       remedies:
         - text: Make sure that applications reload the Secret {name}-client-credentials within a day.
+
+- title: Backup and restore
+  entries:
+    - reasons: [BackupPending, NoBase]
+      kind: Pending
+      meaning: The archive has no complete base, which is a full copy of the data, so it cannot be restored yet. The cluster serves clients. `Ready` waits for the first base at each URL, and for the CronJob that verifies the archive.
+      remedies:
+        - text: Wait for the upload. If it does not finish, check the state of the backup.
+          commands: ["kubectl quorate backup status -k {name} {-n}"]
+    - reasons: [Lagging]
+      kind: Problem
+      meaning: A change has waited for its upload a minute longer than `spec.backup.interval`. Clients are not affected. Members keep the changes until they need the disk space, and then the archive gets a gap.
+      remedies:
+        - text: Check the bucket's speed and the network to it.
+          commands: ["kubectl quorate backup status -k {name} {-n}"]
+    - reasons: [Denied]
+      kind: Problem
+      meaning: The bucket rejects the credentials. The message quotes its response.
+      remedies:
+        - text: Correct the credentials, or allow them to list, read, write and delete objects. Members load a changed Secret without a restart.
+    - reasons: [Misconfigured]
+      kind: Problem
+      meaning: A Secret that `spec.backup` names is missing or invalid, or the directory of a `file://` URL cannot be used. The members keep serving.
+      remedies:
+        - text: Create or correct the Secret or volume for the file that the message names. Members load a changed Secret within two minutes.
+    - reasons: [VerifyFailed]
+      kind: Problem
+      meaning: The last scheduled trial restore has failed, or the operator may not read its CronJob. The next successful run clears this reason.
+      remedies:
+        - when: RBAC permissions
+          text: Upgrade the operator's chart or role, so that it can manage CronJobs.
+        - text: Read the log of the verification and fix the cause. Then run it again.
+          commands: ["kubectl logs {-n} -l app.kubernetes.io/name=quorate-verify,app.kubernetes.io/instance={name}", "kubectl create job verify-now {-n} --from=cronjob/{name}-verify"]
+    - reasons: [Restoring]
+      kind: Progress
+      meaning: The first pod is restoring `spec.bootstrap.restore`, and `status.restore` shows the progress. The other members are added afterward.
+      remedies:
+        - text: Wait for the restore to finish.
+          commands: ["kubectl get kvc {name} {-n} --watch"]
+    - reasons: [RestoreFailed]
+      kind: Problem
+      meaning: The first pod cannot restore the backup, and the message quotes its error. It keeps trying. The operator does not create an empty cluster instead.
+      remedies:
+        - when: was removed before
+          text: Add spec.bootstrap.restore again. To start empty, delete the KvCluster and its PVC.
+        - text: Correct spec.bootstrap.restore or its Secrets. If you are promoting a standby whose bucket is lost, run `kubectl quorate promote --force`.
+          commands: ["kubectl edit kvc {name} {-n}"]
+    - reasons: [RestoreSecretMissing]
+      kind: Problem
+      meaning: A Secret that `spec.bootstrap.restore` names is missing, unreadable or incomplete. The encryption Secret needs the key `keys`, and the CA Secret needs `ca.crt`.
+      remedies:
+        - text: Create or correct the Secret that the message names. The restore then continues automatically.
+    - reasons: [Standby]
+      kind: Requested
+      meaning: One pod follows an archive because `spec.bootstrap.restore.follow` is true. The cluster is Ready, because it matches its spec, but not Available.
+      remedies:
+        - text: Promote the standby when you need to fail over.
+          commands: ["kubectl quorate promote {name} {-n}"]
+    - reasons: [StandbyBehind]
+      kind: Problem
+      meaning: A standby has data, but cannot apply new changes. `status.restore` shows the revision and the time of its data.
+      remedies:
+        - text: Fix the cause that the message names. If the bucket is lost and you must fail over, promote the standby with the data that it has.
+          commands: ["kubectl quorate promote {name} {-n} --force"]
 
 - title: Operations in progress
   entries:

@@ -203,6 +203,12 @@ impl Cluster {
     /// The leader's, or else that of a member that serves, or at least answers.
     pub fn best_pod(&self) -> Result<&str, Failure> {
         self.check_awake()?;
+        if self.status.phase.as_deref() == Some("Standby") {
+            let (name, namespace) = (&self.name, &self.namespace);
+            return Err(Failure::refused(format!(
+                "{name} is a standby, which serves no clients. To fail over to it: kubectl quorate promote {name} -n {namespace}"
+            )));
+        }
         let members = self.status.members.iter();
         let best = members.max_by_key(|it| (it.ready, self.leads(it), it.version.is_some()));
         let none = || {
@@ -265,8 +271,15 @@ impl Cluster {
 
     /// Sets `spec.hibernate`, and prints what happens next.
     pub async fn set_hibernate(&self, hibernate: bool, next: &str) -> Result<(), Failure> {
+        let patch = serde_json::json!({"spec": {"hibernate": hibernate}});
+        self.patch(&patch, &format!("spec.hibernate={hibernate}"), next)
+            .await
+    }
+
+    /// Applies a merge patch, and prints the request that it makes and what happens next.
+    pub async fn patch(&self, patch: &Value, request: &str, next: &str) -> Result<(), Failure> {
         self.check_unpaused()?;
-        let patch = serde_json::json!({"spec": {"hibernate": hibernate}}).to_string();
+        let patch = patch.to_string();
         self.kubectl
             .text(&[
                 "patch",
@@ -277,7 +290,7 @@ impl Cluster {
                 &patch,
             ])
             .await?;
-        self.print_request(&format!("spec.hibernate={hibernate}"), next);
+        self.print_request(request, next);
         Ok(())
     }
 

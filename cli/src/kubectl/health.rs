@@ -96,6 +96,8 @@ fn is_expected(cluster: &Cluster, condition: &ConditionStatus) -> bool {
     let adds_volumes = is_new || matches!(phase, "Scaling" | "Repairing" | "Updating");
     match condition.reason.as_str() {
         _ if condition.type_ == "Ready" || condition.type_ == "Stalled" => false,
+        "NoBase" => is_new,
+        _ if condition.type_ == "BackupReady" => false,
         "NoQuorum" | "Unreachable" => has_no_members,
         "VolumePending" | "VolumeMissing" => adds_volumes,
         "WaitingForIssuer" => cluster

@@ -1,7 +1,8 @@
 //! `kubectl quorate`: this binary acts as a kubectl plugin when it is named `kubectl-quorate`.
 //!
 //! The plugin runs kubectl for every request, so it supports every way to log in that kubectl does.
-//! It writes only annotations and `spec.hibernate`. The operator makes all other changes.
+//! It writes only annotations, `spec.hibernate` and `spec.bootstrap.restore.follow`. The operator
+//! makes all other changes.
 
 mod advice;
 mod cluster;
@@ -36,8 +37,8 @@ use options::Options;
     arg_required_else_help = true,
     max_term_width = 100,
     after_help = "\
-Every client command of `quorate` also works, such as shell, ls, get, put, watch and member list. \
-The plugin forwards a port and uses the cluster's client certificate.
+Every client command of `quorate` also works, such as shell, ls, get, put, watch, member list and \
+backup wait. The plugin forwards a port and uses the cluster's client certificate.
 
 Examples:
   kubectl quorate status                  show the health and what to do
@@ -121,6 +122,13 @@ enum Verb {
         #[command(flatten)]
         recovery: requests::Recovery,
     },
+    /// Turn a standby into a cluster that serves clients.
+    Promote {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        promotion: requests::Promotion,
+    },
     /// Write a support bundle: objects, events, logs and metrics, without values and secrets.
     Report {
         #[command(flatten)]
@@ -195,6 +203,9 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
         }
         Verb::RecoverQuorum { named, recovery } => {
             requests::recover(&Cluster::find(kubectl, named.name).await?, &recovery).await?
+        }
+        Verb::Promote { named, promotion } => {
+            requests::promote(&Cluster::find(kubectl, named.name).await?, &promotion).await?
         }
         Verb::Report { named, file } => {
             report::run(&Cluster::find(kubectl, named.name).await?, &file).await?

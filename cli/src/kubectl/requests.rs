@@ -3,10 +3,11 @@
 use clap::Args;
 use http_body_util::{BodyExt as _, Limited};
 use quorate_operator::{
-    ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER, ANNOTATION_RESTARTED_AT,
-    ANNOTATION_TRANSFER_LEADER, MemberStatus,
+    ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
+    ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, MemberStatus,
 };
 use serde::Deserialize;
+use serde_json::json;
 
 use super::cluster::Cluster;
 use super::console::send;
@@ -90,6 +91,42 @@ pub async fn replace(cluster: &Cluster, pod: &str, is_confirmed: bool) -> Result
         .await?;
     cluster.wait_until_started().await;
     Ok(())
+}
+
+#[derive(Args, Debug)]
+pub struct Promotion {
+    /// Do not read the rest of the archive. Changes that the standby has not applied are lost.
+    #[arg(long)]
+    force: bool,
+    /// Do not ask for confirmation with --force.
+    #[arg(long, short = 'y')]
+    yes: bool,
+}
+
+/// This also applies to a promotion that is waiting for its bucket, to add or withdraw `--force`.
+pub async fn promote(cluster: &Cluster, promotion: &Promotion) -> Result<(), Failure> {
+    cluster.check_awake()?;
+    let Some(data) = cluster.status.standby_summary() else {
+        return Err(Failure::refused(format!(
+            "{} is not a standby that has data. See `kubectl quorate status`.",
+            cluster.name
+        )));
+    };
+    println!("{data}");
+    let warning =
+        "Promotion does not stop the source cluster. Make sure that no client writes to it.";
+    println!("{}", wrapped(warning));
+    if promotion.force && !promotion.yes {
+        confirm("promote it without the rest of the archive", &cluster.name)?;
+    }
+    let forced = cluster.status.cluster_uuid.filter(|_| promotion.force);
+    let patch = json!({
+        "metadata": {"annotations": {ANNOTATION_FORCE_PROMOTION: forced}},
+        "spec": {"bootstrap": {"restore": {"follow": false}}},
+    });
+    let next = "The operator creates the cluster and adds its members. Set follow to false in your manifest too.";
+    let request = "spec.bootstrap.restore.follow=false";
+    cluster.patch(&patch, request, &wrapped(next)).await
 }
 
 fn voters(cluster: &Cluster) -> impl Iterator<Item = &MemberStatus> {

@@ -119,7 +119,6 @@ fn overview(clusters: &[Cluster]) -> Table {
 
 /// Returns the most detailed report that fits on one screen.
 fn screen(cluster: &Cluster) -> String {
-    let status = &cluster.status;
     let Assessment {
         health,
         is_current,
@@ -127,17 +126,7 @@ fn screen(cluster: &Cluster) -> String {
     } = assess(cluster);
     let ready = cluster.condition("Ready");
 
-    let mut head = format!(
-        "{}: {}. {}, {} ready, quorum {}\n",
-        cluster.name,
-        health.label(),
-        status.phase.as_deref().unwrap_or("No status"),
-        status.ready.as_deref().unwrap_or("none"),
-        status.quorum.as_ref().map_or("Unknown", |it| &it.state),
-    );
-    if !is_current {
-        head += &format!("\n{}\n", wrapped(UNSEEN));
-    }
+    let head = heading(cluster, health, is_current);
     let mut parts = findings
         .iter()
         .map(|it| (describe(it), wrapped(&format!("Do: {}", it.remedy))));
@@ -189,6 +178,25 @@ fn screen(cluster: &Cluster) -> String {
                 .unwrap_or_else(|| cut(0))
         });
     printable(text.trim_end()).into_owned() + "\n"
+}
+
+fn heading(cluster: &Cluster, health: Health, is_current: bool) -> String {
+    let status = &cluster.status;
+    let mut head = format!(
+        "{}: {}. {}, {} ready, quorum {}\n",
+        cluster.name,
+        health.label(),
+        status.phase.as_deref().unwrap_or("No status"),
+        status.ready.as_deref().unwrap_or("none"),
+        status.quorum.as_ref().map_or("Unknown", |it| &it.state),
+    );
+    if let Some(summary) = status.backup_summary() {
+        head += &(wrapped(&summary) + "\n");
+    }
+    if !is_current {
+        head += &format!("\n{}\n", wrapped(UNSEEN));
+    }
+    head
 }
 
 fn describe(finding: &Finding) -> String {
@@ -342,6 +350,56 @@ mod tests {
         assert!(text.contains("describe pvc data-demo-9"), "{text}");
         assert!(
             !text.contains("Unreachable") && !text.contains("recover"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_standby_is_healthy_and_shows_its_data() {
+        let conditions = [
+            ("Ready", "True", "Standby", "demo-0 follows the archive."),
+            ("Available", "False", "Standby", "It serves no clients."),
+            ("BackupReady", "Unknown", "NoBase", "Not yet."),
+            NEW[0],
+        ];
+        let Cluster {
+            kubectl,
+            mut object,
+            ..
+        } = cluster("demo", &conditions);
+        object["status"]["backup"] = json!({"url": "s3://backups/demo"});
+        object["status"]["restore"] = json!({"state": "Following", "revision": 42});
+        let text = screen(&Cluster::of(kubectl, object).unwrap());
+        assert!(text.starts_with("demo: healthy"), "{text}");
+        assert!(
+            text.contains("has revision 42") && text.contains("quorate promote"),
+            "{text}"
+        );
+        assert!(!text.contains("NoBase"), "{text}");
+    }
+
+    #[test]
+    fn a_failing_backup_is_a_problem_of_a_ready_cluster() {
+        let conditions = [
+            ("Ready", "True", "AllReady", "All are ready."),
+            (
+                "BackupReady",
+                "False",
+                "Unreachable",
+                "The backup cannot be written: 503.",
+            ),
+        ];
+        let Cluster {
+            kubectl,
+            mut object,
+            ..
+        } = cluster("demo", &conditions);
+        object["status"]["backup"] = json!({"url": "s3://backups/demo",
+            "firstTime": "2026-01-01T00:00:00Z", "lastTime": "2026-01-02T00:00:00Z"});
+        let text = screen(&Cluster::of(kubectl, object).unwrap());
+        assert!(text.starts_with("demo: NOT healthy"), "{text}");
+        assert!(
+            text.contains("to 2026-01-02T00:00:00Z") && text.contains("spec.backup.endpoint"),
             "{text}"
         );
     }
