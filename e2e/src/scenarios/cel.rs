@@ -2,8 +2,7 @@
 //! `quorate operator check` must give the same verdict on every new object.
 
 use super::cel_cases::{Before, CASES, Case};
-use super::cel_fields;
-use super::{Kube, in_namespace, manifests};
+use super::{Kube, cel_backup, cel_fields, in_namespace, manifests};
 use crate::image;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
@@ -12,7 +11,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 fn cases() -> impl Iterator<Item = &'static Case> {
-    CASES.iter().chain(cel_fields::CASES)
+    CASES
+        .iter()
+        .chain(cel_fields::CASES)
+        .chain(cel_backup::CASES)
+}
+
+fn schema_cases() -> impl Iterator<Item = (&'static str, bool)> {
+    cel_fields::SCHEMA.iter().chain(cel_backup::SCHEMA).copied()
 }
 
 /// Tries every case, and looks for rules without one.
@@ -33,16 +39,16 @@ pub fn rules(kube: &Kube) -> Result<()> {
         let program = image::program_of_the_tests()?.0;
         let new = cases().filter(|case| case.before.is_none());
         let known = new.flat_map(|case| [(case.accepted, true), (case.refused, false)]);
-        for (patch, is_valid) in known.chain(cel_fields::SCHEMA.iter().copied()) {
+        for (patch, is_valid) in known.chain(schema_cases()) {
             if passes_check(&program, &patched(patch)?)? != is_valid {
                 wrong.push(format!(
                     "`operator check` disagrees with the API server on {patch}"
                 ));
             }
         }
-        for (patch, is_valid) in cel_fields::SCHEMA {
+        for (patch, is_valid) in schema_cases() {
             let refusal = try_create(kube, namespace, &patched(patch)?)?;
-            if refusal.is_none() != *is_valid {
+            if refusal.is_none() != is_valid {
                 wrong.push(format!("{patch}: {refusal:?}"));
             }
         }

@@ -36,7 +36,7 @@ pub const fn new(
     }
 }
 
-const fn change(
+pub const fn change(
     at: &'static str,
     message: &'static str,
     before: Before,
@@ -59,7 +59,6 @@ const fn spec(object: &'static str) -> Before {
 const SECRET: &str = "secretName is required";
 const ISSUER: &str = "issuerRef is required";
 const USED: &str = "secretName and caSecretName need mode Secret or CertManager";
-const UNAVAILABLE: &str = "not available in this version";
 
 /// From the root down, in the order of `operator/src/crd/rules.rs`.
 pub const CASES: &[Case] = &[
@@ -138,12 +137,6 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"bootstrap":{"adopt":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef"}}}}"#,
         r#"{"spec":{"bootstrap":{"new":{},"adopt":{"clusterUUID":"01234567-89ab-cdef-0123-456789abcdef"}}}}"#,
     ),
-    new(
-        "spec.bootstrap.restore",
-        UNAVAILABLE,
-        r#"{"spec":{"bootstrap":{"new":{}}}}"#,
-        r#"{"spec":{"bootstrap":{"restore":{"source":{"s3":{"bucket":"b"}}}}}}"#,
-    ),
     change(
         "spec.storage",
         "accessMode cannot be changed",
@@ -221,12 +214,6 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"auth":{"enabled":true}}}"#,
     ),
     new(
-        "spec.backup",
-        UNAVAILABLE,
-        r#"{"spec":{"backup":{"onDelete":false,"retention":{"keep":7}}}}"#,
-        r#"{"spec":{"backup":{"onDelete":true}}}"#,
-    ),
-    new(
         "spec.service",
         "loadBalancerClass needs type LoadBalancer",
         r#"{"spec":{"service":{"type":"LoadBalancer","loadBalancerClass":"c"}}}"#,
@@ -294,7 +281,7 @@ pub const CASES: &[Case] = &[
     ),
     new(
         "spec.config",
-        "use spec.autoCompaction and spec.quotaBackendBytes, and spec.console",
+        "use spec.autoCompaction, spec.quotaBackendBytes",
         r#"{"spec":{"autoCompaction":{"mode":"Revision","retention":"1000"}}}"#,
         r#"{"spec":{"config":{"auto-compaction-retention":"1h"}}}"#,
     ),

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod cel;
+mod cel_backup;
 mod cel_cases;
 mod cel_fields;
 mod chaos;

@@ -63,10 +63,7 @@ fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
             found.push(format!("{what} is {live}, not {wanted}"));
         }
     };
-    let replicas = spec["replicas"]
-        .as_u64()
-        .filter(|_| spec["hibernate"] != true)
-        .unwrap_or(0);
+    let replicas = pods_wanted(spec);
     let set = get("StatefulSet", &name);
     expect(
         "the StatefulSet's size".into(),
@@ -113,6 +110,14 @@ fn differences(cluster: &Value, live: &[Value]) -> Vec<String> {
         );
     }
     found
+}
+
+fn pods_wanted(spec: &Value) -> u64 {
+    match spec["replicas"].as_u64() {
+        _ if spec["hibernate"] == true => 0,
+        _ if spec["bootstrap"]["restore"]["follow"] == true => 1,
+        replicas => replicas.unwrap_or(0),
+    }
 }
 
 /// Returns the name, the live value and the wanted value of each field of one member.
