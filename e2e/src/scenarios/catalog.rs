@@ -1,9 +1,9 @@
 //! The list of scenarios, and which of them CI runs for a commit.
 
 use super::{
-    cel, chaos, cleanup, diagnostics, fields, fleet, full, install, leave, life, manifests, manual,
-    mishaps, namespace, nodes, objects, platforms, plugin, production, recover, release, store,
-    switch, tls, upgrade, users,
+    backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, install, leave, life, manifests,
+    manual, mishaps, namespace, nodes, objects, platforms, plugin, production, recover, release,
+    store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -218,6 +218,12 @@ pub const LONG: &[Scenario] = &[
         run: namespace::deleted,
     },
     Scenario {
+        name: "backup",
+        shows: "a cluster is restored from S3 after its namespace is deleted, and a standby is promoted",
+        needs: Needs::Operator,
+        run: backup::restore_and_promote,
+    },
+    Scenario {
         name: "nodes",
         shows: "on three nodes, drains, a lost node, another fsGroup and another StorageClass lose nothing",
         needs: Needs::Image,
@@ -277,7 +283,7 @@ const SHORT_GROUPS: [&[&str]; 3] = [
 ];
 
 /// Every fourth commit adds one of these groups.
-const LONG_GROUPS: [&[&str]; 8] = [
+const LONG_GROUPS: [&[&str]; 9] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
     &["hundred"],
@@ -286,6 +292,7 @@ const LONG_GROUPS: [&[&str]; 8] = [
     &["nodes"],
     &["ipv6", "assigned-ids"],
     &["fields", "namespace", "dual-stack"],
+    &["backup"],
 ];
 
 /// Only the nightly command runs these, because they also build a released commit.

@@ -73,23 +73,28 @@ pub fn two_operators(kube: &Kube) -> Result<()> {
 }
 
 /// Lets so many operators work without a Lease, and afterwards one with it.
-fn without_lease(kube: &Kube, operators: usize, work: impl FnOnce() -> Result<()>) -> Result<()> {
+pub fn without_lease<T>(
+    kube: &Kube,
+    operators: usize,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     chart::upgrade(kube, &["leaderElection.enabled=false"])?;
     // The chart refuses this, and rightly.
     chart::scale_operator(kube, operators)?;
     let result = work();
-    result.and(chart::upgrade(kube, &[]))
+    let restored = chart::upgrade(kube, &[]);
+    result.and_then(|value| restored.map(|()| value))
 }
 
 /// Kills every operator at random moments until it is told to stop.
-struct Killer {
+pub struct Killer {
     stop: Arc<AtomicBool>,
     kills: Arc<AtomicUsize>,
     thread: JoinHandle<Result<()>>,
 }
 
 impl Killer {
-    fn start(kube: &Kube) -> Result<Self> {
+    pub fn start(kube: &Kube) -> Result<Self> {
         let kube = kube.clone();
         let (stop, kills): (Arc<AtomicBool>, Arc<AtomicUsize>) = Default::default();
         let (stopped, counted) = (stop.clone(), kills.clone());
@@ -120,7 +125,7 @@ impl Killer {
     }
 
     /// Stops, waits for an operator that works, and returns how many were killed.
-    fn stop(self) -> Result<usize> {
+    pub fn stop(self) -> Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         let ended = self.thread.join();
         ended.map_err(|_| anyhow!("the thread that kills operators panicked"))??;

@@ -3,6 +3,7 @@
 //! Each subject has one file, and each scenario prints its duration. The run is always removed
 //! afterward.
 
+mod backup;
 mod catalog;
 mod cel;
 mod cel_backup;

@@ -1,0 +1,238 @@
+//! Backup to an S3 server, restores after the loss of the namespace, and a standby.
+
+use super::chaos::{Killer, without_lease};
+use super::chart::create_namespace;
+use super::cluster::{CONVERGED_MAX, Cluster, condition, has, plain};
+use super::follow::text;
+use super::life::QUICK;
+use super::plugin::Plugin;
+use super::{Kube, now, seconds_since};
+use crate::topology::Node;
+use anyhow::{Result, anyhow, ensure};
+use quorate_support::{s3, shell, wait};
+use serde_json::Value;
+
+const NAMESPACE: &str = "backup";
+const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
+
+/// The test cluster, and an S3 server in its network namespace.
+struct Setup<'a> {
+    kube: &'a Kube,
+    server: s3::Server,
+}
+
+pub fn restore_and_promote(kube: &Kube) -> Result<()> {
+    let setup = Setup::start(kube)?;
+    let mut start = now();
+    let mut report = |what: &str| {
+        println!("  {what} in {:.0} s", seconds_since(start));
+        start = now();
+    };
+    let cluster = setup.create(NAMESPACE, 3, &setup.backup())?;
+    cluster.wait_converged(3)?;
+    let second = write_around_a_second(&cluster)?;
+    rotate_credentials(&setup, &cluster)?;
+    verify(&cluster)?;
+    report("backed up and verified");
+
+    lose(cluster)?;
+    let fields = setup.backup() + &setup.restore(&format!("at: '{second}'"));
+    let cluster = setup.create(NAMESPACE, 3, &fields)?;
+    cluster.wait_converged(3)?;
+    expect_keys(&cluster, &["early"])?;
+    put(&cluster, "restored")?;
+    report(&format!("restored to {second}"));
+
+    lose(cluster)?;
+    let cluster = restore_while_the_operator_is_killed(&setup)?;
+    expect_keys(&cluster, &["early", "restored"])?;
+    report("restored to the end");
+
+    promote_standby(&setup, cluster)?;
+    report("promoted a standby");
+    Ok(())
+}
+
+impl<'a> Setup<'a> {
+    fn start(kube: &'a Kube) -> Result<Self> {
+        let address = Node::FIRST.address(kube.topology.primary());
+        let directory = kube.run().join("tmp");
+        // The run's network cannot reach the package channel.
+        s3::program()?;
+        let server = kube.in_network(move || s3::Server::start_on(&directory, &address))?;
+        let server = server
+            .join()
+            .map_err(|_| anyhow!("the S3 server's thread panicked"))??;
+        Ok(Self { kube, server })
+    }
+
+    /// Returns the fields that `backup` and `restore` share.
+    fn archive(&self) -> String {
+        format!(
+            "url: 's3://{}/orders', endpoint: '{}', credentials: {{secretName: s3}}, \
+             encryption: {{secretName: keys}}",
+            s3::BUCKET,
+            self.server.endpoint
+        )
+    }
+
+    fn backup(&self) -> String {
+        format!("  backup: {{{}, interval: 1s}}\n", self.archive())
+    }
+
+    fn restore(&self, more: &str) -> String {
+        format!("  bootstrap: {{restore: {{{}, {more}}}}}\n", self.archive())
+    }
+
+    fn apply_secrets(&self, namespace: &str, key: &s3::Key) -> Result<()> {
+        let secret = |name: &str, entries: String| {
+            format!(
+                "---\n{{apiVersion: v1, kind: Secret, metadata: {{name: {name}, namespace: \
+                 {namespace}}}, stringData: {{{entries}}}}}\n"
+            )
+        };
+        let (id, password) = (&key.id, &key.secret);
+        let credentials = format!("AWS_ACCESS_KEY_ID: '{id}', AWS_SECRET_ACCESS_KEY: '{password}'");
+        let keys = format!("keys: '{KEY}'");
+        self.kube
+            .apply(&(secret("s3", credentials) + &secret("keys", keys)))
+    }
+
+    /// Applies the Secrets and one manifest.
+    fn create(&self, namespace: &str, replicas: usize, fields: &str) -> Result<Cluster> {
+        create_namespace(self.kube, namespace)?;
+        self.apply_secrets(namespace, &self.server.keys[0])?;
+        let manifest = plain("demo", replicas, &format!("{QUICK}{fields}"));
+        Cluster::create(self.kube, namespace, &manifest)
+    }
+}
+
+/// Writes a key, and waits until it is in the archive.
+fn put(cluster: &Cluster, key: &str) -> Result<()> {
+    cluster.quorate("demo-0", &["put", key, "value"])?;
+    Plugin::new(cluster)?
+        .says("backup wait", true, "")
+        .map(drop)
+}
+
+fn expect_keys(cluster: &Cluster, expected: &[&str]) -> Result<()> {
+    let keys = cluster.quorate("demo-0", &["get", "", "--prefix", "--keys-only"])?;
+    ensure!(
+        keys.split_whitespace().eq(expected.iter().copied()),
+        "the cluster has the keys {keys:?}, not {expected:?}"
+    );
+    Ok(())
+}
+
+/// Returns a time after the write of `early` and before the write of `late`.
+fn write_around_a_second(cluster: &Cluster) -> Result<String> {
+    let next_second = || {
+        let date = || shell::output("date", &["--utc", "+%FT%TZ"]);
+        let before = date()?;
+        wait::try_until("the next second starts", CONVERGED_MAX, || {
+            Ok(date()? != before)
+        })?;
+        date()
+    };
+    put(cluster, "early")?;
+    let second = next_second()?;
+    next_second()?;
+    put(cluster, "late")?;
+    Ok(second.trim().to_owned())
+}
+
+/// An idle cluster is reconciled once a minute, and after every change of an annotation.
+fn wait_for_status(cluster: &Cluster, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
+    let mut attempt = 0;
+    let waited = wait::try_until(what, CONVERGED_MAX, || {
+        attempt += 1;
+        let annotation = format!("example.com/attempt={attempt}");
+        cluster.kubectl(&["annotate", "--overwrite", "kvc/demo", &annotation])?;
+        std::thread::sleep(std::time::Duration::from_secs(1)); // poll interval
+        Ok(holds(&cluster.object()))
+    });
+    waited.map_err(|error| error.context(cluster.evidence()))
+}
+
+/// Members load wrong credentials and then new ones, and stay ready without a restart.
+fn rotate_credentials(setup: &Setup, cluster: &Cluster) -> Result<()> {
+    let pods = cluster.pods();
+    cluster.expect_warnings()?;
+    let (unknown, next) = (s3::Key::random()?, &setup.server.keys[1]);
+    for (key, reason) in [(&unknown, "Denied"), (next, "Ready")] {
+        setup.apply_secrets(NAMESPACE, key)?;
+        wait_for_status(cluster, &format!("BackupReady is {reason}"), |object| {
+            // Only an upload shows that the credentials are wrong.
+            let written = cluster.quorate("demo-0", &["put", "late", reason]);
+            written.is_ok() && condition(object, "BackupReady")["reason"] == reason
+        })?;
+        ensure!(
+            has(&cluster.object(), "Ready", "True"),
+            "{}",
+            cluster.evidence()
+        );
+    }
+    ensure!(cluster.pods() == pods, "a pod was restarted");
+    let plugin = Plugin::new(cluster)?;
+    plugin.says("backup status", true, "/orders")?;
+    plugin.says("backup keep before-the-loss", true, "kept/before-the-loss")?;
+    print!(
+        "{}",
+        plugin.says("status", true, "Backup: restorable from")?
+    );
+    Ok(())
+}
+
+fn verify(cluster: &Cluster) -> Result<()> {
+    cluster.kubectl(&["create", "job", "verify-now", "--from=cronjob/demo-verify"])?;
+    let verified = wait_for_status(cluster, "the status shows the verification", |object| {
+        !text(&object["status"]["backup"]["verification"]["lastSuccessTime"]).is_empty()
+    });
+    let log = || {
+        cluster
+            .kubectl(&["logs", "job/verify-now"])
+            .unwrap_or_default()
+    };
+    verified.map_err(|error| error.context(log()))
+}
+
+/// Deletes the namespace with the cluster, its volumes and its Secrets.
+fn lose(cluster: Cluster) -> Result<()> {
+    cluster.check_promises()?;
+    let args = ["delete", "namespace", cluster.namespace(), "--timeout=180s"];
+    cluster.kube().kubectl(&args).map(drop)
+}
+
+fn restore_while_the_operator_is_killed(setup: &Setup) -> Result<Cluster> {
+    without_lease(setup.kube, 1, || {
+        let killer = Killer::start(setup.kube)?;
+        let fields = setup.backup() + &setup.restore("ifEmpty: Fail");
+        let created = setup.create(NAMESPACE, 1, &fields);
+        let converged = created.and_then(|it| it.wait_converged(1).map(|()| it));
+        let kills = killer.stop()?;
+        println!("  the operator was killed {kills} times");
+        ensure!(kills > 0, "the restore finished before the first kill");
+        converged
+    })
+}
+
+/// Switches over without a loss: the source stops after its last write is in the archive.
+fn promote_standby(setup: &Setup, source: Cluster) -> Result<()> {
+    let standby = setup.create("standby", 3, &setup.restore("follow: true"))?;
+    standby.kubectl(&[
+        "wait",
+        "--for=condition=Ready",
+        "kvc/demo",
+        "--timeout=180s",
+    ])?;
+    let plugin = Plugin::new(&standby)?;
+    print!("{}", plugin.says("status", true, "Standby: has revision")?);
+    plugin.says("get early", false, "is a standby")?;
+    put(&source, "switched")?;
+    source.clear()?;
+    plugin.says("promote", true, "follow=false")?;
+    standby.wait_converged(3)?;
+    expect_keys(&standby, &["early", "restored", "switched"])?;
+    plugin.says("promote", false, "is not a standby")?;
+    standby.clear()
+}
