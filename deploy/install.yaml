@@ -289,10 +289,10 @@ spec:
                     nullable: true
                     type: boolean
                   region:
-                    description: Region of the bucket.
+                    description: Region of an S3 bucket.
                     maxLength: 64
-                    minLength: 1
                     nullable: true
+                    pattern: ^[-A-Za-z0-9_]+$
                     type: string
                   retention:
                     description: |-
@@ -322,7 +322,9 @@ spec:
                     x-kubernetes-validations:
                     - message: must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH
                       rule: >-
-                        self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[^/?#$\s]+)(/[^/?#$\s]+)*/?$')
+                        self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[.]*[^/.?#$\s][^/?#$\s]*)(/[.]*[^/.?#$\s][^/?#$\s]*)*/?$')
+                    - message: must not end in kept/NAME, which is a kept snapshot of an archive
+                      rule: "!self.matches('://.*/kept/[^/]+/?$')"
                   verifySchedule:
                     description: |-
                       Cron schedule of the CronJob `<name>-verify`, which restores the archive into a temporary
@@ -343,6 +345,8 @@ spec:
                     endpoint, region, caSecretName and credentials have no effect with file://;
                     remove them
                   rule: "!has(self.url) || !self.url.startsWith('file://') || !(has(self.endpoint) || has(self.region) || has(self.caSecretName) || has(self.credentials))"
+                - message: region applies only to s3://; remove it
+                  rule: "!has(self.url) || !has(self.region) || !self.url.matches('^(gs|az):')"
                 - message: >-
                     schedule and onDelete are not supported, because backup is continuous; remove
                     them, and set url and credentials
@@ -461,10 +465,10 @@ spec:
                         - New
                         type: string
                       region:
-                        description: Region of the bucket.
+                        description: Region of an S3 bucket.
                         maxLength: 64
-                        minLength: 1
                         nullable: true
+                        pattern: ^[-A-Za-z0-9_]+$
                         type: string
                       timeline:
                         description: >-
@@ -484,7 +488,7 @@ spec:
                         x-kubernetes-validations:
                         - message: must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH
                           rule: >-
-                            self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[^/?#$\s]+)(/[^/?#$\s]+)*/?$')
+                            self.matches(r'^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[.]*[^/.?#$\s][^/?#$\s]*)(/[.]*[^/.?#$\s][^/?#$\s]*)*/?$')
                     type: object
                     x-kubernetes-validations:
                     - message: a bucket needs exactly one of credentials.secretName and credentials.ambient
@@ -493,6 +497,8 @@ spec:
                         endpoint, region, caSecretName and credentials have no effect with file://;
                         remove them
                       rule: "!has(self.url) || !self.url.startsWith('file://') || !(has(self.endpoint) || has(self.region) || has(self.caSecretName) || has(self.credentials))"
+                    - message: region applies only to s3://; remove it
+                      rule: "!has(self.url) || !has(self.region) || !self.url.matches('^(gs|az):')"
                     - message: url is required; set it, or remove the whole section
                       rule: has(self.url)
                     - message: a standby follows the end of the archive; remove at or follow
@@ -5292,6 +5298,11 @@ spec:
                         maxLength: 1024
                         nullable: true
                         type: string
+                      warning:
+                        description: Set if the archive shows later changes that cannot be restored.
+                        maxLength: 1024
+                        nullable: true
+                        type: string
                     type: object
                   state:
                     description: "`Pending`, `Issued` or `Done`."
@@ -5862,6 +5873,11 @@ spec:
                       Time at which these fields last changed. For a standby, that is at most once a
                       minute.
                     format: date-time
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                  warning:
+                    description: Set if the archive shows later changes that cannot be restored.
                     maxLength: 1024
                     nullable: true
                     type: string

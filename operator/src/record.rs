@@ -154,6 +154,9 @@ pub struct RestorePoint {
     /// Time of the data. A snapshot file has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<UnixMs>,
+    /// Set if the archive shows later changes that cannot be restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// As in "revision 42 of 2026-01-31T14:30:00Z".

@@ -88,7 +88,7 @@ pub fn validate(
     auth::check_client_secrets(&name, spec, &mut found);
     tls::check_certificates(resource, record, &mut found);
     network::check(spec, &mut found);
-    backup::check(spec, &mut found);
+    backup::check(spec, settings, &mut found);
     check_deprecated(spec, &mut found);
     let repair = repair(spec, &mut found);
     let annotations = resource.metadata.annotations.clone().unwrap_or_default();

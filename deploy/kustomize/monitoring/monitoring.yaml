@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest dacd424f38c51ed4. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ba60b76bec2aa542. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

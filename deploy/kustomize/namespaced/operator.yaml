@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest dacd424f38c51ed4. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ba60b76bec2aa542. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -67,6 +67,9 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [batch]
+    resources: [cronjobs]
+    verbs: [get, create, patch, delete]
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]

@@ -5,6 +5,7 @@ use super::cel_cases::{Before, Case, change, new};
 const RESTORE: &str = "spec.bootstrap.restore";
 const CREDENTIALS: &str = "a bucket needs exactly one of";
 const DIRECTORY: &str = "endpoint, region, caSecretName and credentials have no effect";
+const REGION: &str = "region applies only to s3://";
 const IMMUTABLE: &str = "bootstrap cannot be changed once the cluster exists";
 const STANDBY: &str = r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","follow":true}}}}"#;
 const RESTORED: &str = r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":7}}}}"#;
@@ -47,6 +48,18 @@ pub const CASES: &[Case] = &[
         DIRECTORY,
         r#"{"spec":{"backup":{"url":"file:///a/b/","encryption":{"secretName":"s"}}}}"#,
         r#"{"spec":{"backup":{"url":"file:///a/b/","region":"north"}}}"#,
+    ),
+    new(
+        "spec.backup",
+        REGION,
+        r#"{"spec":{"backup":{"url":"s3://b","credentials":{"secretName":"s"},"region":"north"}}}"#,
+        r#"{"spec":{"backup":{"url":"gs://b","credentials":{"secretName":"s"},"region":"north"}}}"#,
+    ),
+    new(
+        "spec.backup.url",
+        "must not end in kept/NAME",
+        r#"{"spec":{"backup":{"url":"s3://kept/a","credentials":{"secretName":"s"}}}}"#,
+        r#"{"spec":{"backup":{"url":"s3://b/kept/a","credentials":{"secretName":"s"}}}}"#,
     ),
     new(
         "spec.backup.url",
@@ -110,6 +123,12 @@ pub const CASES: &[Case] = &[
     ),
     new(
         RESTORE,
+        REGION,
+        r#"{"spec":{"bootstrap":{"restore":{"url":"s3://b","credentials":{"secretName":"s"},"region":"north"}}}}"#,
+        r#"{"spec":{"bootstrap":{"restore":{"url":"az://b","credentials":{"secretName":"s"},"region":"north"}}}}"#,
+    ),
+    new(
+        RESTORE,
         "a standby follows the end of the archive",
         STANDBY,
         r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","follow":true,"at":7}}}}"#,
@@ -124,7 +143,7 @@ pub const CASES: &[Case] = &[
         "spec.bootstrap.restore.url",
         "must be s3://BUCKET/PATH",
         r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a/kept/b"}}}}"#,
-        r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a b"}}}}"#,
+        r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a/../b"}}}}"#,
     ),
     new(
         "spec.bootstrap.restore.endpoint",
@@ -169,6 +188,7 @@ pub const SCHEMA: &[(&str, bool)] = &[
     (r#"{"spec":{"backup":{"url":"file:///a","retention":0}}}"#, true),
     (r#"{"spec":{"backup":{"url":"file:///a","retention":7}}}"#, false),
     (r#"{"spec":{"backup":{"url":"file:///a","retention":"30m"}}}"#, false),
+    (r#"{"spec":{"backup":{"url":"s3://b","credentials":{"secretName":"s"},"region":"a b"}}}"#, false),
     (r#"{"spec":{"backup":{"url":"file:///a","encrypton":{}}}}"#, false),
     (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":5000000000}}}}"#, true),
     (r#"{"spec":{"bootstrap":{"restore":{"url":"file:///a","at":"2026-01-31T14:30:00+01:00"}}}}"#, true),

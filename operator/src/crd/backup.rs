@@ -11,7 +11,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::backup_rules::{RESTORE_TARGET, RETENTION};
+use super::backup_rules::{REGION, RESTORE_TARGET, RETENTION};
 use super::spec::{KvClusterSpec, Unavailable};
 
 const VERIFY_SCHEDULE: &str = "17 3 * * *";
@@ -79,9 +79,9 @@ pub struct ArchiveAccess {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 300))]
     pub endpoint: Option<String>,
-    /// Region of the bucket.
+    /// Region of an S3 bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 64))]
+    #[schemars(length(max = 64), regex(pattern = REGION))]
     pub region: Option<String>,
     /// Name of the Secret whose key `ca.crt` holds CAs that are trusted in addition to the public
     /// ones.

@@ -11,9 +11,10 @@ pub struct Syntax {
     pub message: &'static str,
 }
 
-/// `$` is excluded, because the kubelet expands it in a container's arguments.
+/// `$` is excluded, because the kubelet expands it in a container's arguments. No path segment
+/// consists of dots only.
 pub const ARCHIVE_URL: Syntax = Syntax {
-    pattern: r"^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[^/?#$\s]+)(/[^/?#$\s]+)*/?$",
+    pattern: r"^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*|file:///[.]*[^/.?#$\s][^/?#$\s]*)(/[.]*[^/.?#$\s][^/?#$\s]*)*/?$",
     message: "must be s3://BUCKET/PATH, gs://BUCKET/PATH, az://CONTAINER/PATH or file:///PATH",
 };
 pub const ENDPOINT: Syntax = Syntax {
@@ -24,6 +25,8 @@ pub const CRON: Syntax = Syntax {
     pattern: r"^(@(yearly|monthly|weekly|daily|hourly)|[-0-9A-Za-z*/,?]+( [-0-9A-Za-z*/,?]+){4})?$",
     message: "must be a cron schedule with five fields, as in '17 3 * * *', or '' for none",
 };
+pub const REGION: &str = "^[-A-Za-z0-9_]+$";
+pub const KEPT_SNAPSHOT: &str = "://.*/kept/[^/]+/?$";
 /// Every duration that matches is at least an hour.
 pub const RETENTION: &str = "^(0|([1-9][0-9]{0,4}[hdw])+)$";
 pub const RESTORE_TARGET: &str = "^([1-9][0-9]{0,17}|[0-9]{4}-[01][0-9]-[0-3][0-9]T[0-2][0-9]:[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2}))$";
@@ -41,6 +44,8 @@ pub const NEEDS_CREDENTIALS: &str =
     "a bucket needs exactly one of credentials.secretName and credentials.ambient";
 pub const ONLY_FOR_BUCKETS: &str =
     "endpoint, region, caSecretName and credentials have no effect with file://; remove them";
+pub const ONLY_FOR_S3: &str = "region applies only to s3://; remove it";
+pub const NOT_KEPT: &str = "must not end in kept/NAME, which is a kept snapshot of an archive";
 pub const INTERVAL_RANGE: &str = "must be a duration from 1s to 1h, as in 5s";
 pub const FOLLOW_OR_AT: &str = "a standby follows the end of the archive; remove at or follow";
 pub const NEW_OR_TARGET: &str =
@@ -77,7 +82,7 @@ pub(super) fn rules() -> Vec<BuiltRule> {
     all.collect()
 }
 
-fn access(path: &'static [&'static str]) -> [BuiltRule; 2] {
+fn access(path: &'static [&'static str]) -> [BuiltRule; 3] {
     [
         rule(
             path,
@@ -92,10 +97,15 @@ fn access(path: &'static [&'static str]) -> [BuiltRule; 2] {
              has(self.region) || has(self.caSecretName) || has(self.credentials))",
             ONLY_FOR_BUCKETS,
         ),
+        rule(
+            path,
+            "!has(self.url) || !has(self.region) || !self.url.matches('^(gs|az):')",
+            ONLY_FOR_S3,
+        ),
     ]
 }
 
-fn backup() -> [BuiltRule; 6] {
+fn backup() -> [BuiltRule; 7] {
     let is_on = "(has(self.backup) && has(self.backup.url))";
     [
         rule(
@@ -114,6 +124,11 @@ fn backup() -> [BuiltRule; 6] {
              || has(self.credentials) || has(self.encryption) || has(self.interval) || \
              has(self.verifySchedule))",
             NEEDS_URL,
+        ),
+        rule(
+            &["spec", "backup", "url"],
+            format!("!self.matches('{KEPT_SNAPSHOT}')"),
+            NOT_KEPT,
         ),
         rule(
             &["spec", "backup", "interval"],

@@ -65,6 +65,7 @@ pub(super) fn restore(progress: pb::RestoreProgress) -> RestoreView {
             timeline: text(&progress.timeline),
             revision: revision(progress.revision),
             time: time(progress.unix_ms),
+            warning: text(&progress.message).filter(|_| state == RestoreState::Restored),
         },
         token: progress.token,
         position: progress.position,

@@ -276,6 +276,16 @@ fn backup_and_restore_errors_name_the_field_and_the_remedy() {
             "{url: 'file:///a', region: north}",
             "have no effect with file://",
         ),
+        ("{url: 'file:///a/../b'}", "must be s3://BUCKET/PATH"),
+        ("{url: 'file:///a/kept/b'}", "must not end in kept/NAME"),
+        (
+            "{url: 'gs://a', credentials: {ambient: true}, region: north}",
+            "region applies only to s3://",
+        ),
+        (
+            "{url: 's3://a', credentials: {ambient: true}, region: refused}",
+            "spec.backup: --backup-region=refused is not allowed",
+        ),
         (
             "{url: 'file:///a', suspend: true}",
             "suspend cannot be combined with url",

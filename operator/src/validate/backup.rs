@@ -3,20 +3,22 @@
 use regex::Regex;
 use serde_json::Value;
 
-use super::Findings;
+use super::{Findings, SettingsCheck};
 use crate::crd::backup_rules::{
-    ARCHIVE_URL, BACKUP_VOLUMES, CRON, ENDPOINT, FOLLOW_OR_AT, INTERVAL_RANGE, NEEDS_CREDENTIALS,
-    NEEDS_URL, NEEDS_VERSION, NEW_OR_TARGET, NO_SCHEDULE, OLD_FIELDS, ONLY_FOR_BUCKETS,
-    RESTORE_TARGET, RETENTION, Syntax, VERSION_WITHOUT_BACKUP,
+    ARCHIVE_URL, BACKUP_VOLUMES, CRON, ENDPOINT, FOLLOW_OR_AT, INTERVAL_RANGE, KEPT_SNAPSHOT,
+    NEEDS_CREDENTIALS, NEEDS_URL, NEEDS_VERSION, NEW_OR_TARGET, NO_SCHEDULE, NOT_KEPT, OLD_FIELDS,
+    ONLY_FOR_BUCKETS, ONLY_FOR_S3, REGION, RESTORE_TARGET, RETENTION, Syntax,
+    VERSION_WITHOUT_BACKUP,
 };
 use crate::crd::{Archive, ArchiveAccess, BackupSpec, IfEmpty, KvClusterSpec, RestoreSpec};
 use crate::desired::Restore;
 use crate::quantity::duration_ms;
+use crate::settings::Settings;
 
 const BACKUP: &str = "spec.backup";
 const RESTORE: &str = "spec.bootstrap.restore";
 
-pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
+pub(super) fn check(spec: &KvClusterSpec, settings: SettingsCheck, found: &mut Findings) {
     let is_used = spec.archive().is_some() || spec.restore().is_some();
     if is_used && spec.version == VERSION_WITHOUT_BACKUP {
         found.refuse("spec.version", NEEDS_VERSION);
@@ -35,7 +37,17 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
         }
         return;
     };
+    let errors = found.errors.len();
     check_archive(BACKUP, archive, found);
+    if matches(KEPT_SNAPSHOT, archive.url) {
+        found.refuse("spec.backup.url", NOT_KEPT);
+    }
+    // A location that the patterns accept and the members reject would stop every restarted member.
+    if found.errors.len() == errors
+        && let Err(why) = settings(&location(archive))
+    {
+        found.refuse(BACKUP, why);
+    }
     check_settings(backup, found);
     for (index, extra) in spec.extra_volumes.iter().enumerate() {
         if extra.volume.name.starts_with(BACKUP_VOLUMES) {
@@ -45,6 +57,18 @@ pub(super) fn check(spec: &KvClusterSpec, found: &mut Findings) {
             );
         }
     }
+}
+
+fn location(archive: Archive) -> Settings {
+    let credentials = (!archive.is_directory()).then_some("credentials");
+    let all = [
+        ("backup-url", Some(archive.url)),
+        ("backup-endpoint", archive.access.endpoint.as_deref()),
+        ("backup-region", archive.access.region.as_deref()),
+        ("backup-credentials", credentials),
+    ];
+    let setting = |(name, value): (&str, Option<&str>)| Some((name.to_owned(), value?.to_owned()));
+    all.into_iter().filter_map(setting).collect()
 }
 
 fn check_settings(backup: &BackupSpec, found: &mut Findings) {
@@ -114,6 +138,13 @@ fn check_archive(path: &str, archive: Archive, found: &mut Findings) {
         }
     } else if access.credentials_secret().is_some() == access.is_ambient() {
         found.refuse(path, NEEDS_CREDENTIALS);
+    }
+    match &access.region {
+        Some(_) if matches("^(gs|az):", archive.url) => found.refuse(path, ONLY_FOR_S3),
+        Some(region) if !matches(REGION, region) => {
+            found.refuse(format!("{path}.region"), "must be a name such as eu-west-1");
+        }
+        Some(_) | None => {}
     }
 }
 

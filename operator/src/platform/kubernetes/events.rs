@@ -149,7 +149,14 @@ fn of_latch(latch: &Latch, before: &KvClusterStatus) -> Option<Said> {
                 ),
             };
             let note = format!("{note}; its UUID is {cluster_uuid}.");
-            Some(Said::normal(reason, note))
+            let restored = before
+                .bootstrap
+                .as_ref()
+                .and_then(|it| it.restored.as_ref());
+            Some(match restored.and_then(|it| it.warning.as_ref()) {
+                Some(why) => Said::warning(reason, format!("{note} Changes are missing: {why}.")),
+                None => Said::normal(reason, note),
+            })
         }
         Latch::Recovered { epoch, .. } => {
             let recovery = before.recovery.as_ref()?;

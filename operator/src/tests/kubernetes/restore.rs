@@ -8,6 +8,8 @@ use super::api::{FAULTS, Fault, collection, make};
 use super::passes::{Operator, condition, delete, lose, message, names, status};
 use super::sets::{Around, CALL_FAULTS, CallFault, apply_cluster, edit};
 use crate::crd::RestoreState;
+use crate::plan::{Latch, Step};
+use crate::platform::kubernetes::events::of_step;
 
 /// Above 32 bits, as revisions are after a few restores.
 const END: i64 = 5_000_000_000;
@@ -92,6 +94,29 @@ async fn node_receives_every_field_and_secret_of_the_restore() {
     let is_kept = |path: &String, _: &mut Value| !path.contains("/secrets/");
     around.api.store().objects.retain(is_kept);
     operator.rests(3).await;
+}
+
+#[tokio::test]
+async fn warning_about_the_restored_data_is_kept_and_announced() {
+    let around = Around::new().await;
+    apply_restore(&around, 1, &json!({}));
+    around.group().archive_warning = "a later timeline has no base";
+    Operator::new(&around).converged().await;
+    let status = status(&around);
+    let point = &status.restore.as_ref().expect("a status").point;
+    assert_eq!(
+        point.warning.as_deref(),
+        Some("a later timeline has no base")
+    );
+
+    let done = Step::Latch(Latch::Done {
+        cluster_uuid: status.cluster_uuid.expect("a UUID"),
+        bootstrap: status.bootstrap.clone().expect("a record"),
+        cluster_id: status.cluster_id.expect("an ID"),
+        epoch: 1,
+    });
+    let event = of_step(&done, &status).expect("an event");
+    assert!(event.warning && event.note.contains("has no base"));
 }
 
 #[tokio::test]

@@ -107,6 +107,8 @@ pub struct Group {
     pub backup: Option<BackupState>,
     /// The last revision in the archive, or `None` if it is empty.
     pub archive_end: Option<i64>,
+    /// The warning that a finished restore reports.
+    pub archive_warning: &'static str,
     /// The last restore request, and the UID of the pod that remembers it.
     pub restore: Option<(String, pb::RestoreRequest)>,
     /// The restored revision that the cluster started with.
@@ -175,7 +177,7 @@ impl Group {
         let remembers = self.pod_uids.get(&slot) == Some(pod) && self.of(slot)?.joined.is_none();
         let (state, message) = match self.archive_end {
             Some(_) if request.follow => (pb::RestoreState::Following, ""),
-            Some(_) => (pb::RestoreState::Ready, ""),
+            Some(_) => (pb::RestoreState::Ready, self.archive_warning),
             None if request.allow_empty => (pb::RestoreState::Empty, ""),
             None => (pb::RestoreState::Failed, "there is no backup"),
         };
