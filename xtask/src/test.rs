@@ -1,11 +1,11 @@
-//! `cargo xtask test`: runs every test that needs only this repository and Rust.
+//! `cargo xtask test`: runs every test that needs only this repository, Rust and micromamba.
 //!
 //! It runs the same binaries as `cargo test --workspace`, but in two lanes. Tests of real members
 //! mostly wait, so the tests that only compute run alongside them, at a lower priority.
 
 use crate::{checks, tidy};
 use anyhow::{Context, Result, bail, ensure};
-use quorate_support::{shell, wait};
+use quorate_support::{s3, shell, wait};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -40,6 +40,7 @@ struct Outcome {
 
 pub fn run() -> Result<()> {
     checks::stage("tidy", tidy::run)?;
+    checks::stage("install the S3 server", s3::program)?;
     let mut suites = checks::stage("compile", compile)?;
     suites.sort_by(|one, other| one.name.cmp(&other.name));
     let (real_time, computing): (Vec<&Suite>, Vec<&Suite>) = suites

@@ -135,7 +135,7 @@ struct RestoreArgs {
     /// etcdutl's tuning of bbolt, which is accepted with a warning.
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
-    /// Restore an archive as of a revision, an age (15m, 2d) or an RFC 3339 time [default: its end].
+    /// The revision, age (15m, 2d) or RFC 3339 time to restore from an archive [default: its end].
     #[arg(long, value_name = "WHEN")]
     at: Option<When>,
     /// The start of a timeline's name, if several timelines of the archive have that point.

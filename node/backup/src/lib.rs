@@ -29,7 +29,9 @@
 //! | `restore`, `verify`, `scratch` | Restores, standbys and trial restores |
 //! | `store` | S3, GCS, Azure and directories behind `env::Bucket` |
 //!
-//! Everything except `store` and `scratch` does its I/O through `quorate_base::env`, so the simulator runs it.
+//! Everything except `store` and `scratch` does its I/O through `quorate_base::env`, so the
+//! simulator runs it.
+//!
 //! `docs/design/backup.md` gives the reasons for this design and specifies the format.
 
 mod archive;

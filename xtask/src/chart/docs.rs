@@ -14,7 +14,11 @@ const SOURCES: [&str; 4] = [
     "operator/src/status/ready.rs",
     "operator/src/plan/mod.rs",
 ];
-const DOCUMENTS: [&str; 19] = [
+const DOCUMENTS: [&str; 23] = [
+    "docs/restore.md",
+    "docs/restore-prefix.md",
+    "docs/snapshots.md",
+    "docs/standby.md",
     "docs/backup.md",
     "docs/connect.md",
     "docs/install.md",

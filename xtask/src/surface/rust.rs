@@ -14,9 +14,10 @@ use std::path::Path;
 
 const PUBLIC: [&str; 2] = ["quorate_api", "quorate_node"];
 /// The directories of the crates that those two can re-export from, and of the feature unifier.
-const CRATES: [(&str, &str); 7] = [
+const CRATES: [(&str, &str); 8] = [
     ("api", "quorate-api"),
     ("node", "quorate-node"),
+    ("node/backup", "quorate-backup"),
     ("node/base", "quorate-base"),
     ("node/storage", "quorate-storage"),
     ("node/kv", "quorate-kv"),

@@ -53,6 +53,8 @@ pub struct Server {
 
 /// Returns the server's program, which is installed into the cache once.
 pub fn program() -> Result<PathBuf> {
+    static INSTALLING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _only_one = INSTALLING.lock();
     conda::program("seaweedfs", VERSION, "weed")?
         .context("the backup tests need SeaweedFS from conda-forge. Install micromamba")
 }

@@ -1,7 +1,7 @@
 //! Restores the archives in `node/fixtures/archive-1.tar.gz`, intact and damaged.
 //!
-//! Every later version must read them. One is plain, and the other is encrypted with the number 1 as
-//! its key. Both have this history, and a kept snapshot `early` of revision 4:
+//! Every later version must read them. One is plain, and the other is encrypted with the number 1
+//! as its key. Both have this history, and a kept snapshot `early` of revision 4:
 //!
 //! ```text
 //! put a one; put b two; lease grant; put c three --lease; user add; del a; compact 4; put b four

@@ -3,7 +3,7 @@
 
 use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;
-use crate::revision_log::snapshot::Contents;
+use crate::revision_log::snapshot::{Contents, id_of};
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
 use quorate_base::env::sim::{Loss, SimDisk};
 
@@ -406,9 +406,15 @@ fn f10_rot_at_the_sender_is_never_sent_or_installed() {
     let mut contents = Contents::decode(&snapshot.manifest()).unwrap();
     let damaged = [&[0], &disk.bytes("log/00000001.rev")[..]].concat();
     contents.files[0].sums[0] = crc32c::crc32c(&damaged[1..]);
-    let mut receiver = receive(&SimDisk::new(0), &contents.encode()).unwrap();
-    (0, &damaged).unwrap();
-    send_missing(&mut receiver, &snapshot);
+    let manifest = contents.encode();
+    let mut receiver = receive(&SimDisk::new(0), &manifest).unwrap();
+    receiver.write_chunk(id_of(&manifest), 0, &damaged).unwrap();
+    for number in 1..snapshot.chunk_count() {
+        let chunk = snapshot.chunk(number, false).unwrap();
+        receiver
+            .write_chunk(id_of(&manifest), number, &chunk)
+            .unwrap();
+    }
     assert!(receiver.install(&small()).unwrap_err().is_corrupt());
 }
 
