@@ -102,7 +102,7 @@ fn wait(requests: &Receiver<()>) -> Result<bool, Error> {
 
 /// Returns the user's requests to promote, and the words that say how to make one.
 fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
-    let (sender, requests) = mpsc::channel();
+    let (sender, requests) = mpsc::sync_channel(1);
     let mut how = format!("run `kill -USR1 {}`", std::process::id());
     let mut signals = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
@@ -116,6 +116,11 @@ fn promotion_requests() -> Result<(Receiver<()>, String), Failure> {
             lines.try_for_each(|_| sender.send(()))
         });
     }
-    tokio::spawn(async move { while signals.recv().await.is_some() && sender.send(()).is_ok() {} });
+    tokio::spawn(async move {
+        while signals.recv().await.is_some() {
+            // If the channel is full, a request is already waiting.
+            let _ = sender.try_send(());
+        }
+    });
     Ok((requests, how))
 }

@@ -1,14 +1,20 @@
 //! `quorate up` with an encrypted archive in a directory: backup, restore, standby and promotion.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
+use quorate_support::s3::Key;
 use serde_json::Value;
 
 use crate::process::harness::{http, wait_for};
 use crate::up::Up;
 
-const KEYS: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: keys}\nstringData:\n  \
-    keys: '000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f'\n";
+static KEYS: LazyLock<String> = LazyLock::new(|| {
+    let key = Key::random().expect("random bytes").secret.repeat(2);
+    format!(
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: keys}}\nstringData:\n  keys: '{key}'\n"
+    )
+});
 
 /// Returns the fields that name the archive.
 fn source(archive: &Path) -> String {
@@ -19,8 +25,9 @@ fn source(archive: &Path) -> String {
 fn write_manifest(up: &Up, fields: &[&str]) {
     up.write_text(&format!(
         "apiVersion: quorate.dev/v1alpha1\nkind: KvCluster\nmetadata: {{name: demo}}\n\
-         spec: {{replicas: 1, {}}}\n---\n{KEYS}",
-        fields.join(", ")
+         spec: {{replicas: 1, {}}}\n---\n{}",
+        fields.join(", "),
+        *KEYS
     ));
 }
 

@@ -87,6 +87,7 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
             .build_client(true)
             .build_server(served)
             .bytes(".")
+            .btree_map(".quorate")
             .emit_rerun_if_changed(false)
             .out_dir(out)
             .compile_fds(part)

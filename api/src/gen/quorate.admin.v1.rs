@@ -207,8 +207,8 @@ pub struct RestoreRequest {
     #[prost(string, tag = "5")]
     pub ca: ::prost::alloc::string::String,
     /// The entries of the credentials Secret, such as AWS_ACCESS_KEY_ID.
-    #[prost(map = "string, string", tag = "6")]
-    pub credentials: ::std::collections::HashMap<
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub credentials: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,

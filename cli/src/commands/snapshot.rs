@@ -66,7 +66,7 @@ enum SnapshotCommand {
             archive, restore one member and add the others to it. The output describes the data \
             before --bump-revision is applied."
     )]
-    Restore(RestoreArgs),
+    Restore(Box<RestoreArgs>),
 }
 
 #[derive(Args, Debug)]
@@ -151,7 +151,7 @@ struct RestoreArgs {
 /// What a source turns out to be.
 enum Found {
     /// A snapshot file, with the directory that it was downloaded to, if any.
-    File(PathBuf, Option<Scratch>),
+    File(PathBuf, Option<Box<Scratch>>),
     Archive(Opener),
 }
 
@@ -223,7 +223,10 @@ impl Source {
                 (&*scratch.destination().disk, name),
                 observer,
             )?;
-            Ok(Found::File(scratch.path().join(name), Some(scratch)))
+            Ok(Found::File(
+                scratch.path().join(name),
+                Some(Box::new(scratch)),
+            ))
         })
         .await
     }

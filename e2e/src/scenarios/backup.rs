@@ -13,7 +13,6 @@ use quorate_support::{s3, shell, wait};
 use serde_json::Value;
 
 const NAMESPACE: &str = "backup";
-const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
 /// The test cluster, and an S3 server in its network namespace.
 struct Setup<'a> {
@@ -93,7 +92,7 @@ impl<'a> Setup<'a> {
         };
         let (id, password) = (&key.id, &key.secret);
         let credentials = format!("AWS_ACCESS_KEY_ID: '{id}', AWS_SECRET_ACCESS_KEY: '{password}'");
-        let keys = format!("keys: '{KEY}'");
+        let keys = format!("keys: '{}'", self.server.keys[0].secret.repeat(2));
         self.kube
             .apply(&(secret("s3", credentials) + &secret("keys", keys)))
     }

@@ -93,33 +93,7 @@ impl Server {
             json!({"identities": [identity]}).to_string(),
         )?;
         let (log, ports) = (File::create(dir.join("weed.log"))?, free_ports()?);
-        let mut command = Command::new(program);
-        command
-            .current_dir(&dir)
-            .args(["server", "-s3", "-s3.config=s3.json", "-dir=."]);
-        command.args([
-            "-ip=127.0.0.1",
-            "-ip.bind=127.0.0.1",
-            &format!("-s3.ip.bind={host}"),
-        ]);
-        command.args([
-            "-master.telemetry=false",
-            "-master.peers=none",
-            "-s3.port.iceberg=0",
-        ]);
-        command.args([
-            "-master.volumeSizeLimitMB=1000",
-            "-volume.max=100",
-            "-volume.minFreeSpace=0",
-        ]);
-        command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
-        for (service, pair) in ["s3", "filer", "master", "volume"]
-            .iter()
-            .zip(ports.chunks(2))
-        {
-            command.arg(format!("-{service}.port={}", pair[0]));
-            command.arg(format!("-{service}.port.grpc={}", pair[1]));
-        }
+        let mut command = command(&program, &dir, host, &ports);
         let plain = format!("http://{host}:{}", ports[0]);
         if let Some([certificate, key]) = tls {
             fs::write(dir.join("tls.crt"), certificate)?;
@@ -171,6 +145,37 @@ impl Drop for Server {
         drop(self.process.kill());
         drop(self.process.wait());
     }
+}
+
+fn command(program: &Path, dir: &Path, host: &str, ports: &[u16]) -> Command {
+    let mut command = Command::new(program);
+    command
+        .current_dir(dir)
+        .args(["server", "-s3", "-s3.config=s3.json", "-dir=."]);
+    command.args([
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        &format!("-s3.ip.bind={host}"),
+    ]);
+    command.args([
+        "-master.telemetry=false",
+        "-master.peers=none",
+        "-s3.port.iceberg=0",
+    ]);
+    command.args([
+        "-master.volumeSizeLimitMB=1000",
+        "-volume.max=100",
+        "-volume.minFreeSpace=0",
+    ]);
+    command.args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+    for (service, pair) in ["s3", "filer", "master", "volume"]
+        .iter()
+        .zip(ports.chunks(2))
+    {
+        command.arg(format!("-{service}.port={}", pair[0]));
+        command.arg(format!("-{service}.port.grpc={}", pair[1]));
+    }
+    command
 }
 
 fn free_ports() -> Result<Vec<u16>> {

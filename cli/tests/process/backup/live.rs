@@ -1,15 +1,50 @@
 //! Backs up clusters while their leaders are killed, and restores them in every way.
 
-use super::super::harness::{Cluster, rounds, wait_for};
+use super::super::harness::{Cluster, http, rounds, wait_for};
 use super::super::writers::Writers;
 use super::{Shell, random_key};
-use quorate_support::s3;
+use quorate_support::{s3, shell};
 use serde_json::Value;
-use std::process::Stdio;
+use std::fs::File;
+use std::process::{Child, Stdio};
+
+/// A running `snapshot restore --follow`.
+struct Standby(Child);
+
+impl Standby {
+    fn start(sh: &Shell, url: &str, dir: &str) -> Self {
+        let log = sh.path(&format!("{dir}.log"));
+        let mut command = sh.command(&format!(
+            "snapshot restore {url} --follow --data-dir {dir} -o json"
+        ));
+        command
+            .stdout(Stdio::piped())
+            .stderr(File::create(&log).expect("a log file"));
+        let standby = Self(command.spawn().expect("the binary starts"));
+        wait_for("the standby", || {
+            shell::read(&log).is_ok_and(|it| it.contains("Following"))
+        });
+        standby
+    }
+
+    /// Sends a signal, and returns the output if the command then succeeds.
+    fn end(mut self, signal: &str) -> Option<Value> {
+        shell::output("kill", &["-s", signal, &self.0.id().to_string()]).expect("it runs");
+        let printed = serde_json::from_reader(self.0.stdout.take().expect("a pipe"));
+        let status = self.0.wait().expect("it is our child");
+        status.success().then(|| printed.expect("JSON"))
+    }
+}
+
+impl Drop for Standby {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
 
 fn leader(cluster: &Cluster) -> usize {
     let leads = |slot: &usize| {
-        let metrics = super::super::harness::http(cluster.port(*slot), "GET", "/metrics", "");
+        let metrics = http(cluster.port(*slot), "GET", "/metrics", "");
         metrics.is_ok_and(|(_, text)| text.contains("\netcd_server_is_leader 1"))
     };
     let mut found = None;
@@ -79,10 +114,14 @@ fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
         hashes.contains(&verified["hash"].to_string()),
         "{verified}: {hashes}"
     );
+    lose_all_disks_and_restore(&sh, &mut cluster, &archive);
+}
 
+fn lose_all_disks_and_restore(sh: &Shell, cluster: &mut Cluster, archive: &str) {
+    let source = sh.export("");
     (0..3).for_each(|slot| cluster.kill(slot));
     for slot in 0..3 {
-        std::fs::remove_dir_all(cluster.data(slot)).unwrap();
+        std::fs::remove_dir_all(cluster.data(slot)).expect("it exists");
         let identity = cluster.identity(slot).join(" ");
         let restored = sh.json(&format!(
             "snapshot restore {archive} {identity} --initial-cluster-token=2"
@@ -97,7 +136,7 @@ fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
     assert_eq!(sh.export(""), source);
     assert_eq!(
         sh.json("put new x")["header"]["revision"],
-        1_000_000_001 + last
+        1_000_000_002 + source.len()
     );
     sh.ok("backup wait");
     assert_eq!(sh.pairs(&format!("new --archive {archive}")), "new=x");
@@ -128,25 +167,8 @@ fn a_deleted_prefix_is_reverted_and_a_standby_is_promoted() {
     ] {
         sh.ok(line);
     }
-    let standby = |dir: &str| {
-        let log = sh.path(&format!("{dir}.log"));
-        let mut command = sh.command(&format!(
-            "snapshot restore {url} --follow --data-dir {dir} -o json"
-        ));
-        command
-            .stdout(Stdio::piped())
-            .stderr(std::fs::File::create(&log).unwrap());
-        let child = scopeguard::guard(command.spawn().unwrap(), |mut it| drop(it.kill()));
-        wait_for("the standby", || {
-            std::fs::read_to_string(&log).unwrap().contains("Following")
-        });
-        child
-    };
-    let end = |child: std::process::Child, signal: &str| {
-        quorate_support::shell::output("kill", &["-s", signal, &child.id().to_string()]).unwrap();
-        child.wait_with_output().unwrap()
-    };
-    let (promoted, interrupted) = (standby("promoted"), standby("interrupted"));
+    let [promoted, interrupted] =
+        ["promoted", "interrupted"].map(|dir| Standby::start(&sh, &url, dir));
 
     sh.fails("revert app/ --prefix --to 4 --yes", "add --archive");
     let undone = sh.ok(&format!(
@@ -163,17 +185,12 @@ fn a_deleted_prefix_is_reverted_and_a_standby_is_promoted() {
     );
     assert_eq!(sh.json("backup wait")["to"]["revision"], 8);
 
-    let summary = end(scopeguard::ScopeGuard::into_inner(promoted), "USR1").stdout;
-    let summary: Value = serde_json::from_slice(&summary).unwrap();
+    let summary = promoted.end("USR1").expect("it is promoted");
     assert_eq!(
         (&summary["revision"], &summary["keys"]),
         (&8.into(), &3.into())
     );
-    assert!(
-        !end(scopeguard::ScopeGuard::into_inner(interrupted), "INT")
-            .status
-            .success()
-    );
+    assert_eq!(interrupted.end("INT"), None);
     let names = std::fs::read_dir(&sh.dir)
         .unwrap()
         .map(|it| it.unwrap().file_name());

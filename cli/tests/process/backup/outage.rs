@@ -28,6 +28,21 @@ fn wait_for_problem(sh: &Shell, health: &str, text: &str) {
     });
 }
 
+/// Overwrites a large value until the member has rewritten segments that are not archived.
+fn overflow_the_hold(sh: &Shell, port: u16) {
+    let (body, mut shrinks, mut bytes) =
+        (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
+    while shrinks < 3 {
+        let (status, response) = http(port, "PUT", "/key/large", &body).expect("a response");
+        assert_eq!(status, 200, "{response}");
+        let revision = &serde_json::from_str::<Value>(&response).expect("JSON")["revision"];
+        sh.ok(&format!("compact {revision}"));
+        let before =
+            std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
+        shrinks += usize::from(bytes < before);
+    }
+}
+
 #[test]
 fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     let (mut sh, port) = (Shell::new(), free_ports());
@@ -87,17 +102,7 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     assert!(metric(port, "quorate_backup_gaps_total") < 1.0);
 
     server.signal("STOP").unwrap();
-    let (body, mut shrinks, mut bytes) =
-        (format!("{{\"value\":\"{}\"}}", "x".repeat(1 << 20)), 0, 0.0);
-    while shrinks < 3 {
-        let (status, response) = http(port, "PUT", "/key/large", &body).unwrap();
-        assert_eq!(status, 200, "{response}");
-        let revision = &serde_json::from_str::<Value>(&response).unwrap()["revision"];
-        sh.ok(&format!("compact {revision}"));
-        let before =
-            std::mem::replace(&mut bytes, metric(port, "etcd_mvcc_db_total_size_in_bytes"));
-        shrinks += usize::from(bytes < before);
-    }
+    overflow_the_hold(&sh, port);
     server.signal("CONT").unwrap();
     wait_for("the upload", || sh.output("backup wait").status.success());
     assert_eq!(metric(port, "quorate_backup_gaps_total").to_string(), "1");

@@ -12,6 +12,8 @@ use object_store::{ObjectStore, RetryConfig};
 use std::sync::Arc;
 use std::time::Duration;
 
+type S3Setter = fn(AmazonS3Builder, String) -> AmazonS3Builder;
+
 /// Returns the client, and the path of the archive in it.
 pub(super) fn build(
     location: &Location,
@@ -74,7 +76,7 @@ fn s3(location: &Location, secrets: &Secrets) -> AmazonS3Builder {
         None => AmazonS3Builder::from_env(),
         Some(_) => AmazonS3Builder::new(),
     };
-    let settings: [(_, fn(AmazonS3Builder, String) -> AmazonS3Builder); 5] = [
+    let settings: [(_, S3Setter); 5] = [
         (
             entry(secrets, secrets::AWS_KEY_ID),
             AmazonS3Builder::with_access_key_id,

@@ -75,7 +75,7 @@ fn read(log: &LogReader, end: Point, from: Place, bytes_max: usize) -> Result<Op
     })?;
     to.position = Position::from(next.mark);
     let follows = is_there && is_intact && has_joined && to.position.index >= end.position.index;
-    Ok(follows.then(|| Cut {
+    Ok(follows.then_some(Cut {
         log: Log {
             from: end.position,
             to,

@@ -22,6 +22,13 @@ use quorate_api::moment::Moment;
 use quorate_api::{v3electionpb, v3lockpb};
 use quorate_kv::{Alarm, AlarmKind, Compact, LeaseId, Revision};
 
+fn compaction(request: &pb::CompactionRequest) -> Compact {
+    Compact {
+        revision: Revision(request.revision),
+        physical: request.physical,
+    }
+}
+
 pub async fn answer(
     context: &Context,
     call: Call<'_>,
@@ -54,12 +61,7 @@ pub async fn answer(
             encode(&convert::txn_result(result, header(revision)))
         }
         Rpc::Compact => {
-            let request: pb::CompactionRequest = decode(message)?;
-            let compact = Compact {
-                revision: Revision(request.revision),
-                physical: request.physical,
-            };
-            let header = header(call.compact(compact).await?);
+            let header = header(call.compact(compaction(&decode(message)?)).await?);
             encode(&pb::CompactionResponse { header })
         }
         Rpc::MemberAdd
