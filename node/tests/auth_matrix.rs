@@ -27,7 +27,7 @@ const DENIED: &str = "permission denied";
 /// Whatever they are sent with.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
     Children Search Leases Claims Rights Overview Versions";
-const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel \
+const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep \
     Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";
@@ -244,7 +244,10 @@ async fn ask_everything(member: &Lone, (token, refusal): &Asker) -> usize {
     // The admin service has a port of its own.
     let services = descriptors.services().filter(|it| it.name() != "Admin");
     for method in services.flat_map(|it| Vec::from_iter(it.methods())) {
-        let name = method.name();
+        let name = match method.full_name() {
+            "quorate.backup.v1.Backup.Status" => "BackupStatus",
+            _ => method.name(),
+        };
         assert!(
             cases.iter().any(|case| case.0 == name),
             "{name} has no case"

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest ba60b76bec2aa542. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e7867eb8c87f7fe0. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -486,7 +486,7 @@ spec:
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_available) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: critical
@@ -501,7 +501,7 @@ spec:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: warning
@@ -573,7 +573,7 @@ spec:
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: warning

@@ -46,6 +46,8 @@ pub struct Backups {
 /// The end of a timeline at some moment.
 struct Seen {
     at_ms: u64,
+    /// When the oldest object of the timeline was written.
+    written_ms: u64,
     timeline: TimelineName,
     index: u64,
 }
@@ -153,12 +155,15 @@ impl Backups {
         let cutoff_ms = self
             .retention_ms
             .map_or(0, |it| world.now_ms().saturating_sub(it));
-        seen.retain(|it| it.at_ms > cutoff_ms);
+        // A timeline that has a successor expires as a whole, after its last write.
+        let is_alone = self.bucket.folders().len() == 1;
+        seen.retain(|it| cutoff_ms < if is_alone { it.at_ms } else { it.written_ms });
         let spans = Vec::from_iter(catalog.timelines.iter().map(|it| (it, it.spans())));
         for Seen {
             at_ms,
             timeline,
             index,
+            ..
         } in &*seen
         {
             let found = spans
@@ -171,15 +176,10 @@ impl Backups {
                 format!("index {index} of {timeline} was restorable at {at_ms} ms; now: {found:?}")
             })?;
         }
-        for (number, (timeline, spans)) in (1..).zip(&spans) {
-            // An earlier timeline expires as a whole, after its last write.
-            let is_newest = number == catalog.timelines.len() && self.bucket.folders().len() == 1;
+        for (timeline, spans) in &spans {
             seen.extend(spans.last().map(|span| Seen {
-                at_ms: if is_newest {
-                    world.now_ms()
-                } else {
-                    *timeline.written_ms.start()
-                },
+                at_ms: world.now_ms(),
+                written_ms: *timeline.written_ms.start(),
                 timeline: timeline.name,
                 index: span.to.position.index,
             }));

@@ -21,7 +21,7 @@ groups:
         expr: |
           min by (namespace, cluster) (quorate_operator_cluster_available) == 0
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: critical
@@ -34,7 +34,7 @@ groups:
           max by (namespace, cluster) (quorate_operator_cluster_members_ready)
             < max by (namespace, cluster) (quorate_operator_cluster_members_desired)
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: warning
@@ -95,7 +95,7 @@ groups:
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1
             unless on (namespace, cluster) quorate_operator_cluster_operation_age_seconds{type="Hibernate"}
-            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason="Standby"}
+            unless on (namespace, cluster) quorate_operator_cluster_condition{type="Ready", reason=~"Standby|Hibernated"}
         for: 10m
         labels:
           severity: warning

@@ -151,11 +151,9 @@ fn scan(
     if from >= synced {
         return Ok(ControlFlow::Continue(()));
     }
-    let path = segment::path(&shared.dir, listed.id);
-    // The path belongs to another log if this one was replaced, so a failure proves no damage.
-    let file = recover::open_listed(shared.disk.as_ref(), &path, listed, OpenMode::ReadOnly)
-        .inspect_err(|_| shared.suspect_damage())?;
     let mut read = || {
+        let path = segment::path(&shared.dir, listed.id);
+        let file = recover::open_listed(shared.disk.as_ref(), &path, listed, OpenMode::ReadOnly)?;
         let opened = Opened::new(file.as_ref(), &path, listed.id, listed.nonce);
         let mut scanner = opened.scan(from, synced);
         while let Some(found) = scanner.frame()? {
@@ -179,5 +177,10 @@ fn scan(
         }
         Ok(ControlFlow::Continue(()))
     };
-    read().inspect_err(|error| shared.note_unreadable(error))
+    read().inspect_err(|error| {
+        // Another log may have taken over the files of one that has stopped.
+        if !shared.progress.lock().stop {
+            shared.note_unreadable(error);
+        }
+    })
 }
