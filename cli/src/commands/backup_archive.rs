@@ -61,9 +61,15 @@ impl ListArgs {
         work("Listing", move |_| {
             let archive = opener()?;
             let catalog = Catalog::read(&archive)?;
-            match catalog.is_empty() {
-                true => Err(Error::Empty(archive.url)),
-                false => Ok((opener, catalog)),
+            match catalog.others.first() {
+                _ if !catalog.timelines.is_empty() || !catalog.kept.is_empty() => Ok((opener, catalog)),
+                Some(other) => Err(Error::Target(format!(
+                    "{0} is not an archive, but has entries such as {other:?}. Use the URL that the \
+                     cluster backs up to, which may be {0}/{1}",
+                    archive.url,
+                    other.escape_debug()
+                ))),
+                None => Err(Error::Empty(archive.url)),
             }
         })
         .await
@@ -170,15 +176,6 @@ fn warnings(catalog: &Catalog) -> Vec<String> {
             warnings.push(format!("timeline {name} lacks a log after {}", last.to));
         }
         previous = Some((timeline, last.to));
-    }
-    if let ([], true, [other, ..]) = (
-        &catalog.timelines[..],
-        catalog.kept.is_empty(),
-        &catalog.others[..],
-    ) {
-        warnings.push(format!(
-            "this is not an archive. It has other entries, such as {other:?}"
-        ));
     }
     warnings
 }

@@ -156,8 +156,16 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
 }
 
 fn suggest_archive(failure: Failure) -> Failure {
-    match failure.to_string().contains("compacted") {
-        true => failure.and("If the cluster has a continuous backup, add --archive URL."),
-        false => failure,
+    let text = failure.to_string();
+    match text
+        .lines()
+        .next()
+        .filter(|it| it.contains("has been compacted"))
+    {
+        Some(cause) => Failure::refused(format!(
+            "{cause}\nIf the cluster has a continuous backup, add --archive URL. Otherwise, \
+             `quorate history KEY` lists the revisions that remain."
+        )),
+        None => failure,
     }
 }

@@ -148,7 +148,10 @@ pub(super) mod tests {
 
     #[test]
     fn the_operator_uses_every_phrase_that_selects_a_remedy() {
-        let files = shell::files("operator/src", ".rs").unwrap();
+        // The operator quotes the errors of a restore.
+        let files =
+            ["operator/src", "node/backup/src"].map(|dir| shell::files(dir, ".rs").unwrap());
+        let files = files.concat();
         let shipped = files.iter().filter(|it| !it.iter().any(|it| it == "tests"));
         let source = String::from_iter(shipped.map(|path| shell::read(path).unwrap()));
         let words = source.split_whitespace().filter(|word| *word != "\\");

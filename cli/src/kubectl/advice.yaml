@@ -315,7 +315,14 @@
       remedies:
         - when: was removed before
           text: Add spec.bootstrap.restore again. To start empty, delete the KvCluster and its PVC.
-        - text: Correct spec.bootstrap.restore or its Secrets. If you are promoting a standby whose bucket is lost, run `kubectl quorate promote --force`.
+        - when: Check the credentials
+          text: Correct the Secret that spec.bootstrap.restore.credentials names, or allow it to list and read the bucket.
+        - when: is encrypted with key
+          text: Add the archive's key to the Secret that spec.bootstrap.restore.encryption names. The Secret can hold several keys, one per line.
+        - when: that can be restored
+          text: Set spec.bootstrap.restore.at to a point that `quorate backup list` shows, or remove it to restore the end.
+          commands: ["kubectl edit kvc {name} {-n}"]
+        - text: Correct spec.bootstrap.restore or its Secrets. If you are promoting a standby whose bucket is lost, see docs/standby.md.
           commands: ["kubectl edit kvc {name} {-n}"]
     - reasons: [RestoreSecretMissing]
       kind: Problem

@@ -113,6 +113,9 @@ pub async fn promote(cluster: &Cluster, promotion: &Promotion) -> Result<(), Fai
         )));
     };
     println!("{data}");
+    if !promotion.force {
+        println!("The rest of the archive is restored before the promotion.");
+    }
     let warning =
         "Promotion does not stop the source cluster. Make sure that no client writes to it.";
     println!("{}", wrapped(warning));

@@ -372,7 +372,7 @@ mod tests {
         let text = screen(&Cluster::of(kubectl, object).unwrap());
         assert!(text.starts_with("demo: healthy"), "{text}");
         assert!(
-            text.contains("has revision 42") && text.contains("quorate promote"),
+            text.contains("least revision 42") && text.contains("quorate promote"),
             "{text}"
         );
         assert!(!text.contains("NoBase"), "{text}");
@@ -399,7 +399,7 @@ mod tests {
         let text = screen(&Cluster::of(kubectl, object).unwrap());
         assert!(text.starts_with("demo: NOT healthy"), "{text}");
         assert!(
-            text.contains("to 2026-01-02T00:00:00Z") && text.contains("spec.backup.endpoint"),
+            text.contains("least 2026-01-02T00:00:00Z") && text.contains("spec.backup.endpoint"),
             "{text}"
         );
     }

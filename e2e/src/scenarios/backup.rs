@@ -225,7 +225,10 @@ fn promote_standby(setup: &Setup, source: Cluster) -> Result<()> {
         "--timeout=180s",
     ])?;
     let plugin = Plugin::new(&standby)?;
-    print!("{}", plugin.says("status", true, "Standby: has revision")?);
+    print!(
+        "{}",
+        plugin.says("status", true, "Standby: has at least revision")?
+    );
     plugin.says("get early", false, "is a standby")?;
     put(&source, "switched")?;
     source.clear()?;

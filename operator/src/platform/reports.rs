@@ -38,7 +38,7 @@ pub(super) fn backup(state: &State) -> Option<BackupStatus> {
         first_revision: revision(state.first_revision),
         first_time,
         last_revision: revision(state.last_revision),
-        last_time: time(state.last_unix_ms),
+        last_time: (time(state.last_unix_ms)).filter(|last| Some(*last) >= first_time),
         last_base_time: time(state.base_unix_ms),
         update_time: None,
         verification: None,

@@ -14,17 +14,20 @@ impl KvClusterStatus {
         let restore = self.restore.as_ref()?;
         let is_over = matches!(restore.state, RestoreState::Restored | RestoreState::Empty);
         let has_data = restore.point.revision.is_some();
-        (has_data && !is_over).then(|| format!("Standby: has {}.", restore.point))
+        (has_data && !is_over).then(|| format!("Standby: has at least {}.", restore.point))
     }
 }
 
 fn window(backup: &BackupStatus) -> Option<String> {
-    let (first, last) = (backup.first_time?, backup.last_time?);
+    let first = backup.first_time?;
+    // The status is refreshed only once a minute, and not at all during hibernation.
+    let last = backup.last_time.map(|time| format!(" to at least {time}"));
     let verified = backup.verification.as_ref();
     let verified = verified.and_then(|it| it.last_success_time);
     let verified = verified.map(|time| format!(", verified {time}"));
     Some(format!(
-        "Backup: restorable from {first} to {last}{}.",
+        "Backup: restorable from {first}{}{}.",
+        last.unwrap_or_default(),
         verified.unwrap_or_default()
     ))
 }

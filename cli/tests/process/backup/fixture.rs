@@ -150,6 +150,7 @@ fn wrong_keys_targets_and_options_are_explained() {
         ),
         ("backup verify plain --timeline=1999", "has no timeline"),
         ("backup verify .", "is not an archive"),
+        ("backup list .", "is not an archive"),
         ("backup list s3://bucket/path", "a bucket needs credentials"),
         ("backup list ftp://host/path", "is not supported"),
         ("backup prune plain --kept=early", "Add --yes"),
