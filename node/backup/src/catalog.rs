@@ -62,11 +62,6 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Returns whether nothing at all is stored below the URL.
-    pub fn is_empty(&self) -> bool {
-        self.timelines.is_empty() && self.kept.is_empty() && self.others.is_empty()
-    }
-
     /// Returns the highest revision that any cluster has archived here.
     pub fn highest_revision(&self) -> u64 {
         let kept = self.kept.values().map(|(base, _)| base.at.revision);

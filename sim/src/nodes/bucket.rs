@@ -79,7 +79,7 @@ impl SimBucket {
 
     pub fn heal(&self) {
         let mut state = self.state.lock();
-        (state.failures, state.is_down) = (0, false);
+        (state.failures, state.is_down, state.latency_ms) = (0, false, 1);
     }
 
     pub fn folders(&self) -> Vec<String> {

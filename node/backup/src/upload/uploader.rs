@@ -132,18 +132,20 @@ impl Uploader {
             interval_ms.min(RETRY_MS)
         };
         self.round_ms = now_ms + pause_ms;
+        let Err(error) = result else {
+            return self.note_success();
+        };
         let mut state = self.shared.state.lock();
-        let last = state.log_problem.take();
-        match result {
-            Ok(()) if last.is_some() => tracing::info!("the backup archive is available again"),
-            Ok(()) => {}
-            Err(error) => {
-                let problem = Problem::after(last.as_ref(), &error);
-                if problem.times.is_power_of_two() {
-                    tracing::warn!(%error, attempts = problem.times, "backup failed; will retry");
-                }
-                state.log_problem = Some(problem);
-            }
+        let problem = Problem::after(state.log_problem.as_ref(), &error);
+        if problem.times.is_power_of_two() {
+            tracing::warn!(%error, attempts = problem.times, "backup failed; will retry");
+        }
+        state.log_problem = Some(problem);
+    }
+
+    fn note_success(&self) {
+        if self.shared.state.lock().log_problem.take().is_some() {
+            tracing::info!("the backup archive is available again");
         }
     }
 
@@ -318,6 +320,8 @@ impl Uploader {
                 drop(cut.records);
                 archive.put(&name, sealed)?;
                 frontier.advance(&cut.log);
+                // Catching up after an outage can take a long time.
+                self.note_success();
             }
             self.place = Some(cut.next);
             self.publish(frontier);
