@@ -115,7 +115,8 @@ fn commands_of(text: &str) -> Vec<String> {
 fn to_try(command: &str, node: &str) -> Option<String> {
     let command = command.split("  #").next().unwrap_or(command).trim();
     let command = command.trim_end_matches('&').trim_end();
-    let command = command.trim_end_matches(" -w").replace("NODE", node);
+    let command = command.trim_end_matches(" -w").trim_end_matches(" --watch");
+    let command = command.replace("NODE", node);
     if ELSEWHERE.iter().any(|words| command.contains(words)) {
         return None;
     }
