@@ -54,7 +54,7 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Removes all Secret files. The next [`write`] creates them again.
+/// Removes all Secret files. The next [`write()`] creates them again.
 pub(super) fn clear(root: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(root) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
