@@ -20,7 +20,7 @@ type Said = (&'static str, String);
 /// `True` when every member that the spec asks for is ready, and nothing is left to be done.
 pub(super) fn ready(facts: &Facts, inputs: &Inputs) -> Finding {
     let type_ = "Ready";
-    // As asked for: whoever waits for the object is not to wait until it is woken or promoted.
+    // The spec asks for this state, so `kubectl wait` must not block until a wake or promotion.
     let standby = noted(inputs, &[Reason::Standby]).filter(|_| refusal(facts, inputs).is_none());
     if let Some(note) = noted(inputs, &[Reason::Hibernated]).or(standby) {
         return match (inputs.invalid, &inputs.plan.step) {

@@ -304,7 +304,7 @@ impl Job<'_> {
         }
     }
 
-    /// Returns the data once it is complete. A standby that goes on returns `None`.
+    /// Returns the data once it is complete. A standby that still follows returns `None`.
     fn attempt(
         &mut self,
         looks_for_bases: bool,

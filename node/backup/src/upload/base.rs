@@ -27,7 +27,7 @@ const LOG_PAUSE: Duration = Duration::from_millis(60);
 /// Called with the bytes uploaded so far, and their total.
 pub(super) type Progress<'a> = &'a dyn Fn(u64, u64);
 
-/// Uploads a base for `timeline`. It goes on if the member loses its leadership.
+/// Uploads a base for `timeline`. It continues if the member loses its leadership.
 pub(super) fn upload_base(
     shared: &Shared,
     archive: &Archive,

@@ -90,9 +90,9 @@ pub struct Setup {
 /// Requests to the uploader.
 #[derive(Clone, Copy, Debug, Default)]
 struct Signals {
-    /// Somebody waits for the next round.
+    /// A client or a base upload is waiting for the next round.
     is_hurried: bool,
-    /// Somebody wants to know the archive's end.
+    /// A status request needs the archive's end.
     is_asked: bool,
     asked_again_ms: u64,
     is_closing: bool,

@@ -39,7 +39,7 @@ pub(super) struct Uploader {
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
     leads: bool,
-    /// Whether somebody waits for the current round.
+    /// Whether a client or a base upload is waiting for the current round.
     is_hurried: bool,
     /// The timeline that the leader continues. `None` makes it list the bucket.
     frontier: Option<Frontier>,
@@ -296,7 +296,7 @@ impl Uploader {
     }
 
     /// Uploads what is durable. Without new entries, it uploads an empty log if a heartbeat is due
-    /// or somebody waits. Returns false if this member cannot continue the timeline.
+    /// or a caller waits. Returns false if this member cannot continue the timeline.
     fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
         let idle_ms = if self.is_hurried {
             1
@@ -349,7 +349,7 @@ impl Uploader {
         }
     }
 
-    /// Uploads from a follower on which somebody waits, since the leader may take a whole interval.
+    /// Uploads from a follower on which a client waits, since the leader may take a whole interval.
     fn assist(&mut self) -> Result<(), Error> {
         if let Some((_, log)) = self.source.clone() {
             self.pass_barrier(&log)?;
