@@ -3,6 +3,7 @@
 
 use super::backup::{program, timed};
 use super::load::{QUORATE, Stage, Trial, above};
+use super::stats::median;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
 use quorate_support::{s3, shell};
@@ -61,11 +62,6 @@ fn quorate(stage: &Stage, line: &str) -> Result<Value> {
     )?)
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
-}
-
 /// Returns the CPU per put and the leader's peak memory, with or without backup.
 fn sample(stage: &Stage, archive: Option<&Archive>, rate: f64) -> Result<[f64; 2]> {
     let cluster = archive.map_or_else(|| stage.start(QUORATE), |it| it.cluster(stage))?;
@@ -98,7 +94,7 @@ fn cost(stage: &Stage) -> Result<Vec<String>> {
         on.push(sample(stage, Some(&Archive::start(stage)?), rate)?);
     }
     let [off, on] =
-        [off, on].map(|all| [0, 1].map(|at| median(all.iter().map(|it| it[at]).collect())));
+        [off, on].map(|all| [0, 1].map(|at| median(&Vec::from_iter(all.iter().map(|it| it[at])))));
     println!(
         "  at {rate:.0} puts/s: {:.1} us of CPU per put with backup and {:.1} without; the largest \
          member peaks at {:.0} MiB and {:.0} MiB",
@@ -167,7 +163,7 @@ fn restore_times(stage: &Stage, keys: u32) -> Result<[f64; 2]> {
         hashes.iter().all(|it| *it == hashes[0]),
         "the hashes differ: {hashes:?}"
     );
-    Ok(seconds.map(median))
+    Ok(seconds.map(|all| median(&all)))
 }
 
 fn restore(stage: &Stage) -> Result<Vec<String>> {

@@ -1,6 +1,6 @@
 //! Benchmarks a snapshot of a large store and a migration from a large etcd, both under writes.
 
-use super::control;
+use super::control::control;
 use super::load::{ETCD, QUORATE, Stage, Trial, above};
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;

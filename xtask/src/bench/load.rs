@@ -1,8 +1,9 @@
-//! Runs a workload from `xtask/support/src/load.go` against a cluster, and measures the CPU time
-//! and memory of its members.
+//! Starts clusters, runs our load generators against them, and measures the CPU time and memory of
+//! their members.
 
-use anyhow::{Context, Result, bail, ensure};
-use quorate_support::cluster::{Cluster, Server};
+use super::Options;
+use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::{Cluster, Layout, Server};
 use quorate_support::etcd::Tools;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -15,11 +16,11 @@ pub const ETCD: u16 = 0;
 pub const QUORATE: u16 = 1;
 
 pub struct Stage<'a> {
-    /// By [`ETCD`] and [`QUORATE`].
-    pub servers: [&'a Server; 2],
+    /// By [`ETCD`] and [`QUORATE`], followed by the binary of `--before`, if any.
+    pub servers: &'a [Server],
     pub tools: &'a Tools,
     pub dir: &'a Path,
-    pub base_port: u16,
+    pub options: &'a Options,
 }
 
 pub struct Measured {
@@ -36,34 +37,74 @@ pub struct Measured {
     pub run_bytes: f64,
 }
 
-impl Measured {
-    pub fn per_second(&self) -> f64 {
-        self.count / self.seconds
-    }
-}
-
 impl Stage<'_> {
+    /// Returns whether `--only` selects the workload with this name.
+    pub fn selects(&self, name: &str) -> bool {
+        name.contains(&self.options.only)
+    }
+
+    /// Multiplies a count by `--scale`. The result is at least `least`.
+    pub fn scaled(&self, count: u32, least: u32) -> u32 {
+        ((f64::from(count) * self.options.scale).round() as u32).max(least)
+    }
+
+    /// Returns the first port of a server's cluster.
+    pub fn port(&self, which: u16) -> u16 {
+        self.options.base_port + 100 * which
+    }
+
+    /// Runs each round on all servers in turn. Returns the results by server, then by round.
+    pub fn interleave<T>(
+        &self,
+        rounds: usize,
+        mut round: impl FnMut(u16) -> Result<T>,
+    ) -> Result<Vec<Vec<T>>> {
+        let mut results = Vec::from_iter(self.servers.iter().map(|_| Vec::new()));
+        for _ in 0..rounds.max(1) {
+            for ((which, server), results) in (0..).zip(self.servers).zip(&mut results) {
+                results.push(round(which).with_context(|| format!("on {}", server.name))?);
+            }
+        }
+        Ok(results)
+    }
+
     /// A new cluster: what an earlier load has left in memory would hide what the next one takes.
     pub fn start(&self, which: u16) -> Result<Cluster> {
         self.start_with(which, "")
     }
 
     pub fn start_with(&self, which: u16, flags: &str) -> Result<Cluster> {
+        self.start_as(which, flags, Layout::default())
+    }
+
+    pub fn start_as(&self, which: u16, flags: &str, layout: Layout) -> Result<Cluster> {
         let server = Server {
             more: &["--quota-backend-bytes=8000000000"],
             ..self.servers[usize::from(which)].clone()
         };
-        let port = self.base_port + 100 * which;
-        Cluster::start_with(&server, &self.dir.join(server.name), port, flags)
+        let dir = self.dir.join(server.name);
+        Cluster::start_as(&server, &dir, self.port(which), flags, layout)
     }
 
+    /// Runs a workload of `xtask/support/src/load.go`.
     pub fn load(&self, cluster: &Cluster, args: &str) -> Result<Measured> {
+        Measured::run(&self.tools.load, cluster, args)
+    }
+}
+
+impl Measured {
+    pub fn per_second(&self) -> f64 {
+        self.count / self.seconds
+    }
+
+    /// Runs a load generator against all members.
+    pub fn run(program: &Path, cluster: &Cluster, args: &str) -> Result<Self> {
         let resident = || -> Result<f64> {
             let each = (0..3).map(|slot| cluster.resident_bytes(slot));
             Ok(each.sum::<Result<u64>>()? as f64)
         };
         let idle_bytes = resident()?;
-        let mut child = Command::new(&self.tools.load)
+        let mut child = Command::new(program)
             .arg(format!("--endpoints={}", cluster.endpoints()))
             .args(args.split(' '))
             .stdin(Stdio::piped())
@@ -79,11 +120,8 @@ impl Stage<'_> {
         drop(child.stdin.take());
         ensure!(child.wait()?.success(), "the workload `{args}` failed");
         let ((_, cpu_before, set_up_bytes), (line, cpu_after, end_bytes)) = heard?;
-        let figures: Result<Vec<f64>, _> = line.split(' ').skip(1).map(str::parse).collect();
-        let [count, seconds, p50_ms, p99_ms] = figures?[..] else {
-            bail!("unexpected output from the load generator: {line:?}");
-        };
-        Ok(Measured {
+        let [count, seconds, p50_ms, p99_ms] = figures(&line)?;
+        Ok(Self {
             count,
             seconds,
             p50_ms,
@@ -93,6 +131,18 @@ impl Stage<'_> {
             run_bytes: end_bytes - set_up_bytes,
         })
     }
+}
+
+/// Parses the numbers of the `end` line of a load generator.
+pub fn figures<const N: usize>(line: &str) -> Result<[f64; N]> {
+    let parse = || {
+        let numbers = line
+            .strip_prefix("end ")?
+            .split(' ')
+            .map(|it| it.parse().ok());
+        numbers.collect::<Option<Vec<f64>>>()?.try_into().ok()
+    };
+    parse().with_context(|| format!("unexpected output from the load generator: {line:?}"))
 }
 
 /// Says so if a figure is above its goal.

@@ -1,8 +1,8 @@
-//! Runs three etcd or Quorate members as processes on loopback.
+//! Runs etcd or Quorate members as processes on loopback.
 //!
 //! Both start with etcd's static flags, so a comparison runs the same command line against each.
 
-use crate::{http, shell, wait};
+use crate::{certificates, http, shell, wait};
 use anyhow::{Context, Result, bail, ensure};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// How long a member may take to become healthy.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The first three members, and one that can be added.
-const SLOTS: usize = 4;
+/// The most members of a cluster.
+const SLOTS: usize = 5;
 
 /// Which server to start.
 #[derive(Clone, Debug)]
@@ -44,9 +44,28 @@ pub fn quorate() -> Result<Server> {
     })
 }
 
+/// The size of a cluster, and how its connections are secured.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// The number of initial members, at most five.
+    pub members: usize,
+    /// A directory from [`certificates::create`]. With it, clients and peers need mutual TLS.
+    pub certificates: Option<PathBuf>,
+}
+
+impl Default for Layout {
+    fn default() -> Self {
+        Self {
+            members: 3,
+            certificates: None,
+        }
+    }
+}
+
 /// Running members. Dropping the value kills them and deletes their directory.
 pub struct Cluster {
     members: [Option<Child>; SLOTS],
+    layout: Layout,
     base_port: u16,
     server: Server,
     flags: String,
@@ -62,15 +81,30 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with more flags for every start, separated by spaces.
     pub fn start_with(server: &Server, dir: &Path, base_port: u16, flags: &str) -> Result<Self> {
+        Self::start_as(server, dir, base_port, flags, Layout::default())
+    }
+
+    /// Like [`Cluster::start_with`], with another size or with TLS.
+    pub fn start_as(
+        server: &Server,
+        dir: &Path,
+        base_port: u16,
+        flags: &str,
+        layout: Layout,
+    ) -> Result<Self> {
+        let size = layout.members;
+        ensure!(size <= SLOTS, "a cluster has at most {SLOTS} members");
         let mut cluster = Self {
             members: Default::default(),
+            layout,
             base_port,
             server: server.clone(),
             flags: flags.to_owned(),
             dir: dir.to_path_buf(),
         };
         // Another server on one of these ports would respond in place of ours.
-        for port in (0..SLOTS).flat_map(|slot| [0, 1].map(|of| cluster.port(slot) + of)) {
+        let slots = 0..SLOTS.min(size + 1);
+        for port in slots.flat_map(|slot| cluster.port(slot)..=cluster.last_port(slot)) {
             TcpListener::bind(("127.0.0.1", port)).with_context(|| {
                 format!(
                     "loopback port {port} is in use: wait for the other run to finish, or stop the \
@@ -79,14 +113,19 @@ impl Cluster {
             })?;
         }
         std::fs::create_dir_all(dir)?;
-        (0..3).try_for_each(|slot| cluster.spawn(slot, &[]))?;
+        (0..size).try_for_each(|slot| cluster.spawn(slot, &[]))?;
         cluster.wait_healthy()?;
         Ok(cluster)
     }
 
-    /// Returns the client addresses of the first three members, separated by commas.
+    /// Returns the number of initial members.
+    pub fn size(&self) -> usize {
+        self.layout.members
+    }
+
+    /// Returns the client addresses of the initial members, separated by commas.
     pub fn endpoints(&self) -> String {
-        [0, 1, 2].map(|slot| self.endpoint(slot)).join(",")
+        Vec::from_iter((0..self.size()).map(|slot| self.endpoint(slot))).join(",")
     }
 
     /// Returns a member's client address as `host:port`.
@@ -97,6 +136,15 @@ impl Cluster {
     /// Returns a member's client port. Its peer port is the next one.
     pub fn port(&self, slot: usize) -> u16 {
         self.base_port + 10 * u16::try_from(slot).expect("there are few slots")
+    }
+
+    /// Returns the port that serves `/health` without TLS.
+    fn health_port(&self, slot: usize) -> u16 {
+        self.port(slot) + self.layout.certificates.as_ref().map_or(0, |_| 2)
+    }
+
+    fn last_port(&self, slot: usize) -> u16 {
+        self.health_port(slot).max(self.port(slot) + 1)
     }
 
     /// Returns a member's data directory.
@@ -118,7 +166,8 @@ impl Cluster {
 
     /// Returns the flags that identify a member, for starting it and for restoring its data.
     pub fn identity(&self, slot: usize) -> [String; 4] {
-        let initial = [0, 1, 2].map(|slot| format!("m{slot}={}", self.peer_url(slot)));
+        let initial = (0..self.size()).map(|slot| format!("m{slot}={}", self.peer_url(slot)));
+        let initial = Vec::from_iter(initial);
         [
             format!("--name=m{slot}"),
             format!("--data-dir={}", self.data(slot).display()),
@@ -127,8 +176,26 @@ impl Cluster {
         ]
     }
 
-    fn peer_url(&self, slot: usize) -> String {
-        format!("http://127.0.0.1:{}", self.port(slot) + 1)
+    /// Returns a member's peer URL.
+    pub fn peer_url(&self, slot: usize) -> String {
+        self.url(self.port(slot) + 1)
+    }
+
+    fn url(&self, port: u16) -> String {
+        match self.layout.certificates {
+            Some(_) => format!("https://127.0.0.1:{port}"),
+            None => format!("http://127.0.0.1:{port}"),
+        }
+    }
+
+    fn tls_flags(&self, slot: usize) -> Vec<String> {
+        let Some(dir) = &self.layout.certificates else {
+            return Vec::new();
+        };
+        let mut flags = certificates::member_flags(dir);
+        let port = self.health_port(slot);
+        flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
+        flags
     }
 
     /// Starts a member's process and does not wait for it. The `flags` override all others.
@@ -137,19 +204,15 @@ impl Cluster {
             .create(true)
             .append(true)
             .open(self.data(slot).with_extension("log"))?;
+        let client_url = self.url(self.port(slot));
         let child = Command::new(&self.server.program)
             .args(self.server.first)
             .args(self.identity(slot))
-            .arg(format!(
-                "--listen-client-urls=http://{}",
-                self.endpoint(slot)
-            ))
-            .arg(format!(
-                "--advertise-client-urls=http://{}",
-                self.endpoint(slot)
-            ))
+            .arg(format!("--listen-client-urls={client_url}"))
+            .arg(format!("--advertise-client-urls={client_url}"))
             .arg(format!("--listen-peer-urls={}", self.peer_url(slot)))
             .arg("--log-level=warn")
+            .args(self.tls_flags(slot))
             .args(self.server.more)
             .args(self.flags.split_whitespace())
             .args(flags)
@@ -199,12 +262,17 @@ impl Cluster {
         }
     }
 
-    /// Stops a member with SIGTERM, and waits until it has exited successfully.
-    pub fn stop(&mut self, slot: usize) -> Result<()> {
+    /// Sends SIGTERM to a member, and waits until it has exited with any status.
+    pub fn terminate(&mut self, slot: usize) -> Result<()> {
         shell::output("kill", &["-TERM", &self.pid(slot).to_string()])?;
         wait::until(&format!("m{slot} to stop"), READY_TIMEOUT, || {
             self.exit_status(slot).is_some()
-        })?;
+        })
+    }
+
+    /// Stops a member with SIGTERM, and waits until it has exited successfully.
+    pub fn stop(&mut self, slot: usize) -> Result<()> {
+        self.terminate(slot)?;
         let status = self.exit_status(slot);
         ensure!(
             status.is_some_and(|it| it.success()),
@@ -229,9 +297,9 @@ impl Cluster {
 
     /// Replaces the data of all Quorate members with a snapshot, and keeps its revisions.
     pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
-        (0..3).for_each(|slot| self.kill(slot));
+        (0..self.size()).for_each(|slot| self.kill(slot));
         let token = format!("--initial-cluster-token={token}");
-        for slot in 0..3 {
+        for slot in 0..self.size() {
             std::fs::remove_dir_all(self.data(slot))?;
             let identity = self.identity(slot);
             let mut args = vec!["snapshot", "restore", file, "--bump-revision=0", &token];
@@ -242,19 +310,21 @@ impl Cluster {
         self.wait_healthy()
     }
 
-    /// Waits until the first three members are healthy.
+    /// Waits until the initial members are healthy.
     pub fn wait_healthy(&mut self) -> Result<()> {
-        for slot in 0..3 {
-            let name = format!("{} m{slot}", self.server.name);
-            wait::try_until(&format!("{name} to be healthy"), READY_TIMEOUT, || {
-                if let Some(status) = self.exit_status(slot) {
-                    bail!("{name} exited with {status}");
-                }
-                Ok(http::is_ok(self.port(slot), "/health"))
-            })
-            .with_context(|| format!("the log of {name}:\n{}\n", self.log_tail(slot)))?;
-        }
-        Ok(())
+        (0..self.size()).try_for_each(|slot| self.wait_for(slot, READY_TIMEOUT))
+    }
+
+    /// Waits until one member is healthy.
+    pub fn wait_for(&mut self, slot: usize, timeout: Duration) -> Result<()> {
+        let name = format!("{} m{slot}", self.server.name);
+        wait::try_until(&format!("{name} to be healthy"), timeout, || {
+            if let Some(status) = self.exit_status(slot) {
+                bail!("{name} exited with {status}");
+            }
+            Ok(http::is_ok(self.health_port(slot), "/health"))
+        })
+        .with_context(|| format!("the log of {name}:\n{}\n", self.log_tail(slot)))
     }
 
     /// Returns the CPU seconds that all running members have used.

@@ -33,6 +33,10 @@ pub struct Tools {
     pub benchmark: PathBuf,
     /// Ours, for watches and leases.
     pub load: PathBuf,
+    /// The load that imitates kube-apiserver.
+    pub kubernetes: PathBuf,
+    /// The writer that measures a failover.
+    pub failover: PathBuf,
 }
 
 struct Program {
@@ -88,15 +92,22 @@ pub fn tools() -> Result<Tools> {
         etcdctl,
         benchmark: build(&go::cache()?, &benchmark)?,
         load: build(&go::cache()?, &load)?,
+        kubernetes: client("etcd-kubernetes", include_str!("kubernetes.go"))?,
+        failover: client("etcd-failover", include_str!("failover.go"))?,
     })
 }
 
 /// Builds the client that `probe.go` describes if it is missing, and returns its path.
 pub fn probe() -> Result<PathBuf> {
+    client("etcd-probe", include_str!("probe.go"))
+}
+
+/// Builds one of our etcd clients from its source if it is missing, and returns its path.
+fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     let program = Program {
-        name: "etcd-probe",
+        name,
         require: format!("go.etcd.io/etcd/etcdctl/v3 v{VERSION}"),
-        main: include_str!("probe.go"),
+        main,
     };
     build(&go::cache()?, &program)
 }

@@ -1,5 +1,6 @@
 //! Code that `xtask`, `e2e` and the tests share. None of it is shipped.
 
+pub mod certificates;
 pub mod cluster;
 pub mod conda;
 pub mod etcd;

@@ -38,6 +38,8 @@ var (
 	duration    = flag.Duration("for", 10*time.Second, "how long the load lasts")
 	until       = flag.String("until", "", "a file whose appearance ends the load early")
 	writes      = flag.Int("writes", 0, "that watchers are told of; 0 for as many as rate and time make")
+	batch       = flag.Int("batch", 100, "puts in each transaction of a fill")
+	stride      = flag.Int("stride", 1, "a fill writes every n-th key")
 	prefix      = flag.String("prefix", "k/", "of all keys")
 
 	ctx     = context.Background()
@@ -179,12 +181,12 @@ func put() {
 	m.end()
 }
 
-// Writes every key once, a hundred to a transaction.
+// Writes every key once, a batch to a transaction.
 func writeAll(m *measurement) {
-	times(*keys/100, func(client, n int) {
+	times(*keys / *stride / *batch, func(client, n int) {
 		txn, at := &pb.TxnRequest{}, time.Now()
-		for more := range 100 {
-			txn.Success = append(txn.Success, putOp(n*100+more))
+		for more := range *batch {
+			txn.Success = append(txn.Success, putOp((n**batch+more)**stride))
 		}
 		must(kv(client).Txn(ctx, txn))
 		m.add(time.Since(at))
@@ -338,7 +340,7 @@ func expire() {
 	var isOver atomic.Bool
 	go func() {
 		for must(kv(0).Range(ctx, all)).Count > 0 {
-			time.Sleep(20 * time.Millisecond)
+			time.Sleep(200 * time.Millisecond)
 		}
 		isOver.Store(true)
 	}()

@@ -1,0 +1,114 @@
+//! Prints the rounds of one workload on all servers, and judges Quorate's figures against etcd's.
+
+use super::load::{ETCD, Measured, QUORATE, Stage};
+use super::report::{Report, Table};
+use super::stats::{Ratio, median};
+
+/// The goal of a figure that must only be no worse than etcd's.
+pub const BELOW_ETCD: f64 = 1.0;
+
+/// The figures of one round.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sample {
+    pub per_second: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    pub cpu_us: f64,
+    /// In the unit of [`Comparison::memory`].
+    pub memory: f64,
+}
+
+impl Sample {
+    pub fn new(measured: &Measured, memory: f64) -> Self {
+        Self {
+            per_second: measured.per_second(),
+            p50_ms: measured.p50_ms,
+            p99_ms: measured.p99_ms,
+            cpu_us: measured.cpu_us,
+            memory,
+        }
+    }
+}
+
+/// Selects one figure of a round.
+type Figure = fn(&Sample) -> f64;
+
+const PER_SECOND: Figure = |it| it.per_second;
+const P50: Figure = |it| it.p50_ms;
+const P99: Figure = |it| it.p99_ms;
+const CPU: Figure = |it| it.cpu_us;
+const MEMORY: Figure = |it| it.memory;
+
+/// The latencies that must be no worse than etcd's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Latency {
+    /// The workload has no meaningful latency.
+    Unknown,
+    P99,
+    /// p50 and p99.
+    Both,
+}
+
+/// A workload's name and goals.
+pub struct Comparison<'a> {
+    pub title: &'a str,
+    pub table: Table,
+    /// The highest CPU ratio that meets the goal.
+    pub cpu_goal: f64,
+    pub latency: Latency,
+    /// The unit of [`Sample::memory`], if memory is measured. In a trial, etcd's is the goal.
+    pub memory: Option<&'a str>,
+}
+
+fn column(rounds: &[Sample], figure: Figure) -> Vec<f64> {
+    rounds.iter().map(figure).collect()
+}
+
+fn ratio(samples: &[Vec<Sample>], which: u16, figure: Figure) -> Ratio {
+    let [ours, theirs] = [which, ETCD].map(|it| column(&samples[usize::from(it)], figure));
+    Ratio::of(&ours, &theirs)
+}
+
+impl Comparison<'_> {
+    /// Prints the medians and adds the workload to the report. `samples` is by server and round.
+    pub fn record(&self, stage: &Stage, samples: &[Vec<Sample>], report: &mut Report) {
+        let heading = format!(
+            "{:<44} {:<8} {:>9} {:>9} {:>9} {:>11}  CPU ratio (spread)",
+            "load", "", "req/s", "p50 ms", "p99 ms", "CPU us/req"
+        );
+        report.print_heading(self.table, &heading);
+        for ((which, server), rounds) in (0..).zip(stage.servers).zip(samples) {
+            let [per_second, p50, p99, cpu, memory] =
+                [PER_SECOND, P50, P99, CPU, MEMORY].map(|it| median(&column(rounds, it)));
+            let title = if which == ETCD { self.title } else { "" };
+            let memory = self.memory.map(|unit| format!("{memory:.0} {unit}"));
+            let line = format!(
+                "{title:<44} {:<8} {per_second:>9.1} {p50:>9.2} {p99:>9.2} {cpu:>11.1}  {:<22} {}",
+                server.name,
+                ratio(samples, which, CPU).to_string(),
+                memory.unwrap_or_default()
+            );
+            println!("{}", line.trim_end());
+        }
+        self.judge(samples, report);
+    }
+
+    fn judge(&self, samples: &[Vec<Sample>], report: &mut Report) {
+        let goals = [
+            ("CPU", CPU, self.cpu_goal, true),
+            ("p50", P50, BELOW_ETCD, self.latency == Latency::Both),
+            ("p99", P99, BELOW_ETCD, self.latency != Latency::Unknown),
+            (
+                "memory",
+                MEMORY,
+                BELOW_ETCD,
+                self.memory.is_some() && self.table == Table::Trials,
+            ),
+        ];
+        for (what, figure, goal, applies) in goals {
+            if applies {
+                report.judge(self.title, what, ratio(samples, QUORATE, figure), goal);
+            }
+        }
+    }
+}

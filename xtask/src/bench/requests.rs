@@ -1,0 +1,199 @@
+//! Compares single kinds of request, using etcd's benchmark tool.
+
+use super::compare::{BELOW_ETCD, Comparison, Latency, Sample};
+use super::control::{control, leader};
+use super::load::Stage;
+use super::report::{Report, Table};
+use anyhow::{Context, Result, bail};
+use quorate_support::cluster::Cluster;
+use quorate_support::etcd;
+use std::process::Command;
+
+/// Which members the clients talk to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum At {
+    All,
+    Leader,
+    Follower,
+}
+
+/// One kind of load.
+struct Row {
+    name: &'static str,
+    clients: u32,
+    connections: u32,
+    total: u32,
+    command: &'static [&'static str],
+    at: At,
+    /// Quorate's CPU per request may be this share of etcd's.
+    cpu_share_max: f64,
+}
+
+const PUT: &[&str] = &[
+    "put",
+    "--key-size=16",
+    "--val-size=256",
+    "--key-space-size=100000",
+    "--sequential-keys",
+];
+const TXN_PUT: &[&str] = &[
+    "txn-put",
+    "--key-size=16",
+    "--val-size=256",
+    "--key-space-size=100000",
+    "--txn-ops=8",
+];
+/// A request is an event: each put makes one for every watcher.
+const WATCH: &[&str] = &["watch", "--streams=10", "--watch-per-stream=100"];
+const WATCHERS: u32 = 1000;
+const LINEARIZABLE: &[&str] = &["range", KEY, "--consistency=l"];
+const SERIALIZABLE: &[&str] = &["range", KEY, "--consistency=s"];
+/// A key that the put rows have written: eight bytes of number, eight of zeros.
+const KEY: &str = "bench-key-000001";
+
+const KEEP_ALIVE: &[&str] = &["lease-keepalive"];
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    row("put, 1 client", 1, 1, 3_000, PUT, 0.30).at(At::Leader),
+    row("put, 1 client", 1, 1, 3_000, PUT, 0.30).at(At::Follower),
+    row("put, 64 clients", 64, 8, 40_000, PUT, 0.22),
+    row("put, 512 clients", 512, 32, 60_000, PUT, 0.22),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.22).at(At::Leader),
+    row("linearizable get, 1 client", 1, 1, 5_000, LINEARIZABLE, 0.22).at(At::Follower),
+    row("linearizable get, 512 clients", 512, 32, 100_000, LINEARIZABLE, 0.22),
+    row("serializable get, 512 clients", 512, 32, 120_000, SERIALIZABLE, 0.22),
+    row("put, 4000 connections", 4_000, 4_000, 60_000, PUT, BELOW_ETCD),
+    row("txn of 8 puts, 256 clients", 256, 32, 20_000, TXN_PUT, 0.18),
+    row("keep-alive, 256 clients", 256, 32, 60_000, KEEP_ALIVE, 0.25),
+    row("event, 1000 watchers", 10, 10, 2_000_000, WATCH, BELOW_ETCD),
+];
+
+const fn row(
+    name: &'static str,
+    clients: u32,
+    connections: u32,
+    total: u32,
+    command: &'static [&'static str],
+    cpu_share_max: f64,
+) -> Row {
+    Row {
+        name,
+        clients,
+        connections,
+        total,
+        command,
+        at: At::All,
+        cpu_share_max,
+    }
+}
+
+impl Row {
+    /// The same load on one member.
+    const fn at(mut self, at: At) -> Self {
+        self.at = at;
+        self
+    }
+
+    fn title(&self) -> String {
+        match self.at {
+            At::All => self.name.to_owned(),
+            At::Leader => format!("{}, leader", self.name),
+            At::Follower => format!("{}, follower", self.name),
+        }
+    }
+}
+
+/// Measures the selected rows. All rows share one cluster of each server.
+pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+    let rows = Vec::from_iter(ROWS.iter().filter(|row| stage.selects(&row.title())));
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let mut clusters = Vec::new();
+    for (which, server) in (0..).zip(stage.servers) {
+        let cluster = Cluster::start(server, &stage.dir.join(server.name), stage.port(which))?;
+        control(
+            &stage.tools.etcdctl,
+            &cluster,
+            0,
+            &["put", KEY, &"v".repeat(256)],
+        )?;
+        clusters.push(cluster);
+    }
+    for row in rows {
+        let samples = stage.interleave(stage.options.rounds, |which| {
+            round(
+                row,
+                stage.options.scale,
+                stage.tools,
+                &clusters[usize::from(which)],
+            )
+        })?;
+        let comparison = Comparison {
+            title: &row.title(),
+            table: Table::Requests,
+            cpu_goal: row.cpu_share_max,
+            // The tool does not measure how long an event takes to arrive.
+            latency: if row.command == WATCH {
+                Latency::Unknown
+            } else {
+                Latency::Both
+            },
+            memory: None,
+        };
+        comparison.record(stage, &samples, report);
+    }
+    Ok(())
+}
+
+fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Result<Sample> {
+    let (flag, each) = match row.command {
+        WATCH => ("--put-total", WATCHERS),
+        _ => ("--total", 1),
+    };
+    let total = ((f64::from(row.total / each) * scale) as u32).max(row.clients);
+    let endpoints = match row.at {
+        At::All => cluster.endpoints(),
+        At::Leader => cluster.endpoint(leader(&tools.etcdctl, cluster)?),
+        At::Follower => cluster.endpoint((leader(&tools.etcdctl, cluster)? + 1) % 3),
+    };
+    let before = cluster.cpu_seconds()?;
+    let output = Command::new(&tools.benchmark)
+        .arg(format!("--endpoints={endpoints}"))
+        .arg(format!("--clients={}", row.clients))
+        .arg(format!("--conns={}", row.connections))
+        .arg("--precise")
+        .args(row.command)
+        .arg(format!("{flag}={total}"))
+        .output()
+        .context("cannot start etcd's load tool")?;
+    let cpu = cluster.cpu_seconds()? - before;
+    let text = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() || text.contains("Error distribution") {
+        bail!("the load tool failed on \"{}\":\n{text}", row.title());
+    }
+    // A summary of creating watchers comes before that of their events.
+    let text = &text[text.rfind("Summary:").unwrap_or(0)..];
+    Ok(Sample {
+        per_second: number(text, "Requests/sec:")?,
+        p50_ms: number(text, "50% in")? * 1e3,
+        p99_ms: number(text, "99% in")? * 1e3,
+        cpu_us: cpu * 1e6 / f64::from(total * each),
+        memory: 0.0,
+    })
+}
+
+/// Returns the number after a label in the output of the benchmark tool.
+pub fn number(text: &str, label: &str) -> Result<f64> {
+    let line = text
+        .lines()
+        .find(|line| line.trim_start().starts_with(label))
+        .with_context(|| format!("the load tool printed no \"{label}\":\n{text}"))?;
+    let rest = line.trim_start().trim_start_matches(label);
+    let word = rest
+        .split_whitespace()
+        .next()
+        .context("nothing after the label")?;
+    Ok(word.parse()?)
+}
