@@ -220,6 +220,26 @@ impl Node {
         self.finish(turn, out);
     }
 
+    /// Stops following `leader`, whose process has probably exited, so that this member grants votes
+    /// before the election timeout has passed. The leader's next message undoes this (A21).
+    ///
+    /// Returns whether this member was following `leader`.
+    pub fn forget_leader(&mut self, leader: MemberId, out: &mut Output) -> bool {
+        let follows = matches!(self.role, Role::Follower) && self.common.leader() == Some(leader);
+        if follows {
+            self.common.set_leader(None, out);
+            self.finish(Turn::Stay, out);
+        }
+        follows
+    }
+
+    /// Abandons a pre-vote in favor of another member's. It has no effect in other roles (A22).
+    pub fn withdraw(&mut self, out: &mut Output) {
+        if matches!(self.role, Role::PreCandidate(_)) {
+            self.finish(Turn::Follow(RoleChange::Lost), out);
+        }
+    }
+
     /// The [`crate::Persist`] named `id` is durable. May be reported in any order, each once; takes
     /// effect when all earlier ones are durable as well (B10).
     pub fn persisted(&mut self, id: PersistId, out: &mut Output) {

@@ -152,7 +152,7 @@ pub enum RoleChange {
     CampaignRequested,
     /// A quorum granted the member's pre-vote or vote request.
     Won,
-    /// A quorum rejected the candidate, or it heard from a leader.
+    /// A quorum rejected the candidate, or it heard from a leader, or it withdrew.
     Lost,
     /// A message with a higher term arrived (thesis §3.3).
     HigherTerm,

@@ -337,6 +337,17 @@ impl Cluster {
         self.with(id, Node::campaign);
     }
 
+    pub fn forget_leader(&mut self, id: MemberId) {
+        self.with(id, |node, out| {
+            let leader = node.leader().expect("it follows a leader");
+            assert!(node.forget_leader(leader, out));
+        });
+    }
+
+    pub fn withdraw(&mut self, id: MemberId) {
+        self.with(id, Node::withdraw);
+    }
+
     pub fn propose(&mut self, id: MemberId, commands: &[&str]) -> Result<EntryId, ProposeError> {
         let mut commands: Vec<Arc<[u8]>> = commands
             .iter()

@@ -6,6 +6,7 @@
 //! ```text
 //! cluster voters=3 [learners=1] [blank=1] [election-ticks=10] [append-bytes=..] ...
 //! campaign 1 · tick 10 [on=1/2] [alone=yes] · settle · status [1] · log [1] · membership 1
+//! forget-leader 2 · withdraw 2
 //! deliver / drop / delay / repeat [from=1] [to=2] [kind=append] [count=1]    release    messages
 //! send vote-granted from=9 to=1 term=2 ...
 //! partition 1 from 2 3 · cut from=1 to=2 · heal · crash 1 [keep=2] · restart 1 [applied=3]
@@ -131,6 +132,8 @@ impl goldenscript::Runner for Runner {
         match command.name.as_str() {
             "cluster" => self.cluster(&mut args)?,
             "campaign" => self.cluster.campaign(args.id()?),
+            "forget-leader" => self.cluster.forget_leader(args.id()?),
+            "withdraw" => self.cluster.withdraw(args.id()?),
             "tick" => self.tick(&mut args)?,
             "settle" => self.cluster.settle(),
             "status" => said = self.status(&mut args),

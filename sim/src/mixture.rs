@@ -8,6 +8,9 @@ use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
 use std::fmt;
 
+/// Earlier seeds give no false evidence against a leader, so that they keep their recorded runs.
+pub const FIRST_FAILOVER_SEED: u64 = 7_000_001;
+
 /// The mixture of one seed, and how its history is run.
 pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
     /// What is told of a history that ended well.

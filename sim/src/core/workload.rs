@@ -4,6 +4,7 @@ use crate::core::host::{Host, Registered};
 use crate::core::options::COMMAND_BYTES_MIN;
 use crate::core::store::Damage;
 use crate::core::world::World;
+use crate::mixture::FIRST_FAILOVER_SEED;
 use crate::violation::Violation;
 use quorate_raft::{Change, MemberId, ReadId, RoleKind, SnapshotMeta};
 use std::sync::Arc;
@@ -119,6 +120,26 @@ impl World<'_> {
             && let Some(member) = self.tape.pick(members).copied()
         {
             self.with_now(member, |running| running.node.campaign(&mut running.out))?;
+        }
+        if self.options.seed >= FIRST_FAILOVER_SEED && self.tape.chance(self.options.transfers) {
+            self.suspect_leader(members)?;
+        }
+        Ok(())
+    }
+
+    /// Has some members believe that their leader is down, and campaign or withdraw.
+    fn suspect_leader(&mut self, members: &[MemberId]) -> Result<(), Violation> {
+        for member in members {
+            let choice = self.tape.below(4);
+            self.with_now(*member, |running| {
+                let (node, out) = (&mut running.node, &mut running.out);
+                let leader = node.leader().filter(|_| choice > 0);
+                if leader.is_some_and(|it| node.forget_leader(it, out)) && choice == 1 {
+                    node.campaign(out);
+                } else if choice == 2 {
+                    node.withdraw(out);
+                }
+            })?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 use super::machine::Machine;
 use super::options::Options;
 use super::world::{World, sleep_ms};
-use super::{crash_states, damage, traps};
+use super::{crash_states, damage, failover, traps};
 use crate::mixture::one_of;
 use quorate_base::env::sim::{Fault as DiskFault, Tape};
 use std::sync::Arc;
@@ -43,6 +43,9 @@ pub fn start(world: &Arc<World>) {
     }
     if world.options.cuts_ms > 0 {
         world.spawn(on_network);
+    }
+    if world.options.flaps_ms > 0 {
+        world.spawn(failover::flap);
     }
     if world.options.blackouts_ms > 0 {
         world.spawn(blackouts);

@@ -21,6 +21,7 @@ mod coroutine;
 mod crash_states;
 mod damage;
 mod disk;
+mod failover;
 mod faults;
 mod guarantees;
 mod history;
@@ -153,20 +154,11 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
     world.run_for(CALM_MS)?;
     world.enter(Stage::Quiet);
     world.observer.skip_repeats();
-    world.eventually(HEALING_MS_MAX, || {
-        let is_idle = world.actors.load(Ordering::Relaxed) == 0;
-        ensure(is_idle, "requests-end", || {
-            "a request is still pending".into()
-        })?;
-        match &kubernetes {
-            Some(kubernetes) => kubernetes.has_converged()?,
-            None => admin::has_settled(world)?,
-        }
-        holders::have_ended(world)?;
-        upgrades::has_risen(world)?;
-        let mut machines = world.members().into_iter().map(|(_, machine)| machine);
-        machines.try_for_each(|machine| serves(world, &machine))
-    })?;
+    world.eventually(HEALING_MS_MAX, || has_healed(world, kubernetes.as_deref()))?;
+    if world.options.has_drill {
+        failover::drill(world)?;
+        world.eventually(HEALING_MS_MAX, || has_healed(world, None))?;
+    }
 
     backups.iter().try_for_each(|it| it.check(world))?;
 
@@ -184,6 +176,22 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
         watch_responses: watched.iter().map(|it| it.heard.len() as u64).sum(),
         ..*world.summary.lock()
     })
+}
+
+/// Checks that no request or change is pending, and that every member serves.
+fn has_healed(world: &World, kubernetes: Option<&Kubernetes>) -> Result<(), Violation> {
+    let is_idle = world.actors.load(Ordering::Relaxed) == 0;
+    ensure(is_idle, "requests-end", || {
+        "a request is still pending".into()
+    })?;
+    match kubernetes {
+        Some(kubernetes) => kubernetes.has_converged()?,
+        None => admin::has_settled(world)?,
+    }
+    holders::have_ended(world)?;
+    upgrades::has_risen(world)?;
+    let mut machines = world.members().into_iter().map(|(_, machine)| machine);
+    machines.try_for_each(|machine| serves(world, &machine))
 }
 
 /// Whether a member is whole, takes a write, and reads what the others read.

@@ -33,6 +33,8 @@ struct State {
     connections: Vec<Weak<Connection>>,
     /// What the first machine sends does not reach the second.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
+    /// The second machine refuses connections from the first, as a firewall does.
+    rejects: BTreeSet<(IpAddr, IpAddr)>,
     /// Machines without power.
     powered_off: BTreeSet<IpAddr>,
     /// Some of what is sent has a wrong bit.
@@ -103,6 +105,7 @@ impl SimNetwork {
                 listeners: BTreeMap::new(),
                 connections: Vec::new(),
                 cuts: BTreeSet::new(),
+                rejects: BTreeSet::new(),
                 powered_off: BTreeSet::new(),
                 corrupts: false,
                 hosts: BTreeMap::new(),
@@ -141,11 +144,29 @@ impl SimNetwork {
         self.state.lock().corrupts = true;
     }
 
+    /// Refuses new connections, until [`SimNetwork::accept_all`].
+    pub fn reject(&self, from: IpAddr, to: IpAddr) {
+        self.state.lock().rejects.insert((from, to));
+    }
+
+    pub fn accept_all(&self) {
+        self.state.lock().rejects.clear();
+    }
+
     /// Ends every connection, with what is on its way.
     pub fn reset(&self) {
+        self.reset_where(|_| true);
+    }
+
+    /// Resets the connections between two machines, whichever of them has called.
+    pub fn reset_between(&self, one: IpAddr, other: IpAddr) {
+        self.reset_where(|machines| machines == [one, other] || machines == [other, one]);
+    }
+
+    fn reset_where(&self, is_hit: impl Fn([IpAddr; 2]) -> bool) {
         let connections = self.state.lock().connections.clone();
         for connection in connections.iter().filter_map(Weak::upgrade) {
-            connection.wires.lock().is_lost = true;
+            connection.wires.lock().is_lost |= is_hit(connection.machines);
         }
         self.wake_all();
     }
@@ -274,6 +295,7 @@ impl Network for Interface {
         let (backlog, from) = {
             let mut state = network.state.lock();
             let backlog = state.listeners.get(&to).and_then(Weak::upgrade);
+            let backlog = backlog.filter(|_| !state.rejects.contains(&(machine, to.ip())));
             let backlog = backlog.ok_or(ErrorKind::ConnectionRefused)?;
             state.connections.push(Arc::downgrade(&connection));
             state.next_port = state.next_port.checked_add(1).unwrap_or(40_000);

@@ -1,7 +1,7 @@
 //! The parameters that a seed selects before a full-node run.
 
 use super::Summary;
-use crate::mixture::{Kind, Mixture, Size, kinds, one_of, some};
+use crate::mixture::{FIRST_FAILOVER_SEED, Kind, Mixture, Size, kinds, one_of, some};
 use crate::trace::Trace;
 use crate::violation::Violation;
 use quorate_base::env::sim::Tape;
@@ -42,6 +42,10 @@ pub struct Options {
     pub clocks: u64,
     /// The longest pause between two changes of who reaches whom, ms; 0: everybody always does.
     pub cuts_ms: u64,
+    /// The longest pause between two series of connection resets, in ms; 0 for none.
+    pub flaps_ms: u64,
+    /// Whether the healed cluster is tested with a broken link and a killed leader.
+    pub has_drill: bool,
     /// The longest pause between two steps of changing the membership, ms; 0: it stays.
     pub changes_ms: u64,
     /// The longest pause between two transfers of leadership, ms; 0 for none.
@@ -112,6 +116,8 @@ const KINDS: &[Kind<Options>] = kinds! {
     "stale-reads": stale_reads = 0;
     "operator-faults": operator_faults = 0;
     "operator": operator = false;
+    "drill": has_drill = false;
+    "flaps": flaps_ms = 0;
     "upgrades": upgrades_ms = 0;
     "bucket-outages": bucket_outages_ms = 0;
     "bucket-failures": bucket_failures = 0;
@@ -185,6 +191,10 @@ impl Options {
             self.bucket_failures = some(tape, 600, 300);
             self.bucket_outages_ms = maybe(tape, 500, &[3000, 15_000]);
         }
+        if self.seed >= FIRST_FAILOVER_SEED {
+            self.flaps_ms = maybe(tape, 500, &[1000, 5000]);
+            self.has_drill = !self.operator && tape.chance(500);
+        }
     }
 }
 
@@ -225,6 +235,8 @@ impl Mixture for Options {
             bucket_failures: 0,
             bucket_outages_ms: 0,
             has_levels: seed >= FIRST_UPGRADED_SEED && seed % 8 != 6,
+            flaps_ms: 0,
+            has_drill: false,
             upgrades_ms: 0,
             rollback_window_ms: 0,
             watchers: 0,

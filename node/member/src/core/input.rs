@@ -45,6 +45,8 @@ pub enum Input {
         /// The peer's own counters of the commands.
         counters: Vec<u64>,
     },
+    /// A peer closed its connection and refuses new ones.
+    PeerDown { peer: u64 },
     PeerRefused {
         /// Who we were then: a directory that joins anew is another member.
         member: u64,

@@ -23,6 +23,7 @@ mod changes;
 mod comparison;
 mod duties;
 pub mod effects;
+mod failover;
 mod feature_level;
 mod forward;
 mod history;
@@ -54,6 +55,7 @@ use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
 use crate::core::duties::OwnProposals;
 use crate::core::effects::{Counts, Effects};
+use crate::core::failover::Failover;
 use crate::core::feature_level::FeatureLevels;
 use crate::core::history::Healing;
 use crate::core::input::Input;
@@ -151,6 +153,7 @@ pub struct Core {
     /// The peers that receive our messages, and since when.
     connected: BTreeMap<u64, u64>,
     leader: LeaderTracker,
+    failover: Option<Failover>,
     filter: MessageFilter,
     refusals: Refusals,
     comparison: Comparison,
@@ -199,6 +202,7 @@ impl Core {
             members: store.reader().members().list().into(),
             connected: BTreeMap::new(),
             leader: LeaderTracker::default(),
+            failover: None,
             filter: MessageFilter::default(),
             refusals: Refusals::new(),
             comparison: Comparison::new(config.comparison.is_on()),
@@ -309,6 +313,7 @@ impl Core {
                 let why = self.why_refused(term, why);
                 self.refuse_forward(from, term, why, counters);
             }
+            Input::PeerDown { peer } => self.peer_down(peer),
             Input::PeerRefused { member, by, why } => {
                 if member == self.id() {
                     self.refused(by, why);
@@ -351,6 +356,7 @@ impl Core {
                     && self.filter.accepts(&self.raft, &envelope)
                     && self.has_room_for(&envelope.message)
                 {
+                    self.observe_rival(&envelope);
                     self.raft.step(envelope, &mut self.out);
                 } else {
                     self.counts.dropped += 1;
@@ -428,6 +434,7 @@ impl Core {
             self.batching.due_us(),
             self.announcing.due_us(),
             self.leases.due_us(),
+            self.failover.as_ref().and_then(Failover::due_us),
         ];
         due.into_iter().flatten().min()
     }
@@ -491,6 +498,7 @@ impl Core {
     /// Ends the intake of a turn: everything unsent goes to the log or to the leader, and all
     /// waiting reads become one round.
     pub fn end_intake(&mut self) {
+        self.advance_failover();
         if self.leads() {
             self.propose_batch();
         } else {

@@ -265,6 +265,10 @@ impl Sink for PeerSink {
         });
     }
 
+    fn leader_down(&self, peer: u64) {
+        self.push(Event::Input(Input::PeerDown { peer }));
+    }
+
     fn membership(&self) -> Option<Vec<u8>> {
         let reader = self.shared.reader.load();
         reader.as_ref().map(|reader| reader.members().encode())

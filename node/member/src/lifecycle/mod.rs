@@ -369,6 +369,7 @@ fn refuse(event: Event, error: &RequestError) {
             Input::Lease { .. }
             | Input::Messages { .. }
             | Input::ForwardRefused { .. }
+            | Input::PeerDown { .. }
             | Input::PeerRefused { .. },
         )
         | Event::Messages { .. }

@@ -2,6 +2,7 @@
 //!
 //! A test kills a member by dropping the value that runs it.
 
+use super::failover::Dialed;
 use super::gate::{Gate, GatedDisk};
 use super::*;
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
@@ -29,6 +30,7 @@ struct Slot {
     config: NodeConfig,
     member: Option<Running>,
     gate: Arc<Gate>,
+    dialed: Arc<Dialed>,
     metrics: Arc<Metrics>,
 }
 
@@ -61,17 +63,31 @@ impl TestCluster {
 
     /// One member that leads.
     pub(super) fn bootstrapped() -> Self {
-        let cluster = Self::managed(3);
+        Self::managed(3).bootstrap()
+    }
+
+    /// This many voters, whose election timeout never passes.
+    pub(super) fn without_election_timeouts(len: usize) -> Self {
+        let mut cluster = Self::managed(len);
+        for slot in 0..len {
+            cluster.kill(slot);
+            cluster.slots[slot].config.election_ms = 3_600_000;
+            cluster.start(slot);
+        }
+        let mut cluster = cluster.bootstrap();
+        (1..len).for_each(|slot| cluster.grow(slot));
+        cluster
+    }
+
+    fn bootstrap(self) -> Self {
         let bootstrap = Bootstrap {
             cluster_uuid: [7; 16],
             member_id: 1,
             peer_urls: Vec::new(),
         };
-        cluster
-            .block_on(cluster.handle(0).bootstrap(bootstrap))
-            .unwrap();
-        cluster.await_leader();
-        cluster
+        self.block_on(self.handle(0).bootstrap(bootstrap)).unwrap();
+        self.await_leader();
+        self
     }
 
     /// A cluster formed from flags.
@@ -121,6 +137,7 @@ impl TestCluster {
             config,
             member: None,
             gate: Arc::default(),
+            dialed: Arc::default(),
             metrics: Arc::default(),
         });
         cluster
@@ -161,6 +178,7 @@ impl TestCluster {
                 config,
                 member: None,
                 gate: Arc::default(),
+                dialed: Arc::default(),
                 metrics: Arc::default(),
             }
         };
@@ -188,7 +206,10 @@ impl TestCluster {
         let doors = doors(&slot.dir, &slot.gate);
         let peers = PeerPort {
             listeners: vec![listener],
-            dialer: Dialer::real(None),
+            dialer: Dialer {
+                network: slot.dialed.clone(),
+                ..Dialer::real(None)
+            },
         };
         let member = Running::start(&slot.config, doors, peers, metrics)?;
         slot.member = Some(member);
@@ -215,6 +236,11 @@ impl TestCluster {
         self.start(slot);
         let mut member = self.slots[slot].member.take().unwrap();
         self.block_on(member.ended()).unwrap_err()
+    }
+
+    /// Closes the connections from one member to another, and returns whether there were any.
+    pub(super) fn cut(&self, from: usize, to: usize) -> bool {
+        self.slots[from].dialed.cut(self.slots[to].address)
     }
 
     /// What a member counts.

@@ -3,6 +3,7 @@
 mod auto_compaction;
 mod changes;
 mod cluster;
+mod failover;
 mod full;
 mod gate;
 mod heal;

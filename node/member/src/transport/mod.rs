@@ -17,8 +17,7 @@
 //! caller impersonate another member.
 //!
 //! The transport never blocks the member. If a peer is too slow, its connection is dropped, and
-//! Raft resends what is needed. The transport does not depend on Raft's rules or on storage, and
-//! does not know which member is the leader.
+//! Raft resends what is needed. The transport does not depend on Raft's rules or on storage.
 
 use crate::peer::{Capabilities, HelloRefusal, PeerMessage};
 use quorate_base::feature_level::FeatureLevel;
@@ -29,6 +28,7 @@ mod frame;
 mod hello;
 mod introduction;
 mod message;
+mod probe;
 mod receiver;
 mod sender;
 mod snapshot_message;
@@ -130,6 +130,8 @@ pub(crate) trait Sink: Send + Sync {
     /// A peer refused us, when we were `member`, or has called and proved us an older copy.
     fn refused(&self, member: u64, by: u64, why: HelloRefusal);
     fn connected(&self, peer: u64, peer_urls: &[String]);
+    /// The leader closed its connection and refuses new ones. All its messages were delivered.
+    fn leader_down(&self, peer: u64);
     /// The replicated membership, encoded, for a node that asks; `None` while there is none.
     fn membership(&self) -> Option<Vec<u8>>;
     /// A peer offers a snapshot. No other one arrives before `turn` is dropped. Called, as all that

@@ -11,7 +11,7 @@ use super::hello::{HELLO_BYTES_MAX, Hello, HelloReply, Purpose};
 use super::message::put_membership;
 use super::stream::PeerStream;
 use super::turn::SnapshotTurn;
-use super::{Links, Local, PeerPort, Sink, introduction, transfer};
+use super::{Links, Local, PeerPort, Sink, introduction, probe, transfer};
 use crate::metrics::PeerMetrics;
 use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage};
 use crate::tls::Side;
@@ -332,8 +332,22 @@ fn serve(
                 link.called(address.ip(), hello.life);
             }
             socket.set_read_timeout(FRAME_LOOK)?;
-            receive(shared, &local, hello.from, &mut reader)
+            let ended = receive(shared, &local, hello.from, &mut reader);
+            socket.shutdown(Shutdown::Both);
+            check_leader(shared, hello.from);
+            ended
         }
+    }
+}
+
+/// Reports a leader whose connection has closed because its process has exited.
+fn check_leader(shared: &Shared, peer: u64) {
+    if shared.stopping.load(Ordering::Acquire) || !shared.sink.leads(peer) {
+        return;
+    }
+    let link = shared.links.lock().get(&peer).cloned();
+    if link.is_some_and(|link| probe::is_down(&shared.dialer, &link.urls())) {
+        shared.sink.leader_down(peer);
     }
 }
 

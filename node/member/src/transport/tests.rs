@@ -37,6 +37,8 @@ struct Recorded {
     delivered: Vec<(u64, PeerMessage)>,
     refusals: Vec<(u64, HelloRefusal)>,
     stale: Option<u64>,
+    leader: Option<u64>,
+    down: Vec<u64>,
     feature_level: FeatureLevel,
     arriving: Option<(u64, SnapshotTurn)>,
     /// Set: the life of each peer that was met.
@@ -106,8 +108,13 @@ impl Sink for Recorder {
         self.state.lock().feature_level
     }
 
-    fn leads(&self, _: u64) -> bool {
-        false
+    fn leads(&self, peer: u64) -> bool {
+        self.state.lock().leader == Some(peer)
+    }
+
+    fn leader_down(&self, peer: u64) {
+        self.state.lock().down.push(peer);
+        self.changed.notify_all();
     }
 
     fn seen(&self, _: u64) -> Option<PeerStart> {
@@ -238,6 +245,22 @@ impl Drop for Peer {
     fn drop(&mut self) {
         self.transport.stop();
     }
+}
+
+#[test]
+fn a_leader_is_reported_down_after_its_last_message() {
+    let (mut leader, mut follower) = (Peer::start(), Peer::start());
+    leader.identify(1, 7);
+    follower.identify(2, 7);
+    follower.recorder.state.lock().leader = Some(1);
+    follower.dial(&leader, 1);
+    leader.dial(&follower, 2);
+    leader.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    let recorder = &follower.recorder;
+    recorder.wait_for("delivery", |seen| !seen.delivered.is_empty());
+    assert!(recorder.state.lock().down.is_empty());
+    drop(leader);
+    recorder.wait_for("the report", |seen| seen.down == [1]);
 }
 
 #[test]

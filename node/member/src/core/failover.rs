@@ -1,0 +1,194 @@
+//! Elects a new leader without waiting for the election timeout, when the leader's process exits.
+//!
+//! Each follower finds that out for itself (`transport/probe.rs`). It forgets the leader, so that it
+//! grants votes, and starts a pre-vote. A follower that has no such evidence still rejects the
+//! pre-vote, so a healthy leader is deposed only if a majority of the voters cannot connect to it.
+//!
+//! The followers all find out at the same moment, so they take turns in the order of their IDs. A
+//! pre-vote shows the sender's last entry. A follower yields to a sender whose log is at least as
+//! complete as its own, and otherwise campaigns itself.
+//!
+//! Safety does not depend on this module, because Raft allows an election at any time.
+
+use crate::core::{Core, TICKS_PER_HEARTBEAT};
+use quorate_raft::{Envelope, MemberId, Message, RoleKind, Term, mark};
+
+/// The turns of two followers are 10 ms apart with the default heartbeat interval.
+const TURNS_PER_HEARTBEAT: u64 = 10;
+/// A campaign needs two round trips and two syncs. It gets this long before the next one starts,
+/// and twice as long each time after that.
+const PATIENCE_HEARTBEATS: u64 = 2;
+
+/// When this member campaigns. It exists from the loss of a leader until the next one is known.
+pub struct Failover {
+    /// The number of voters whose turn comes before this member's.
+    rank: u64,
+    turn_us: u64,
+    patience_us: u64,
+    /// From then on, the election timeout decides when to try again.
+    ends_us: u64,
+    due_us: Option<u64>,
+    /// The latest term that this member has seen.
+    term: Term,
+    /// Until then, a vote in `term` may still be in progress.
+    voting_until_us: u64,
+}
+
+impl Failover {
+    fn new(rank: u64, term: Term, (heartbeat_us, election_us): (u64, u64), now_us: u64) -> Self {
+        let turn_us = heartbeat_us / TURNS_PER_HEARTBEAT;
+        Self {
+            rank,
+            turn_us,
+            patience_us: PATIENCE_HEARTBEATS * heartbeat_us,
+            ends_us: now_us + election_us,
+            due_us: Some(now_us + rank * turn_us),
+            term,
+            voting_until_us: 0,
+        }
+    }
+
+    pub const fn due_us(&self) -> Option<u64> {
+        self.due_us
+    }
+
+    /// Gives the current campaign time to finish.
+    fn postpone(&mut self, now_us: u64) {
+        let due_us = now_us + self.patience_us + self.rank * self.turn_us;
+        self.due_us = (due_us < self.ends_us).then_some(due_us);
+    }
+
+    /// Campaigns soon, because the current candidate lacks entries. It gets a head start of one
+    /// turn, since the votes of other members may be enough for it.
+    fn overtake(&mut self, now_us: u64) {
+        let due_us = now_us.max(self.voting_until_us) + (1 + self.rank) * self.turn_us;
+        self.due_us = Some(self.due_us.map_or(due_us, |before| before.min(due_us)));
+    }
+
+    /// Returns whether to start a pre-vote now.
+    fn is_due(&mut self, term: Term, now_us: u64) -> bool {
+        if term > self.term {
+            self.postpone(now_us);
+            (self.term, self.voting_until_us) = (term, now_us + self.patience_us);
+            if self.due_us.is_some() {
+                self.patience_us *= 2;
+            }
+        }
+        let is_due = self.due_us.is_some_and(|due_us| due_us <= now_us);
+        if is_due {
+            self.postpone(now_us);
+        }
+        is_due
+    }
+}
+
+impl Core {
+    /// The process of `peer` has probably exited.
+    pub(super) fn peer_down(&mut self, peer: u64) {
+        // A snapshot is installed only if its sender is still the leader at the end.
+        if self.exchanging || !self.raft.forget_leader(MemberId(peer), &mut self.out) {
+            return;
+        }
+        mark!("failover: the leader is down");
+        tracing::warn!(
+            leader = %MemberId(peer),
+            "the leader closed its connection and refuses new ones; starting an election"
+        );
+        let is_before =
+            |id: &MemberId| id.0 < self.id() && id.0 != peer && self.connected.contains_key(&id.0);
+        let rank = self
+            .raft
+            .membership()
+            .all_voters()
+            .filter(is_before)
+            .count() as u64;
+        let heartbeat_us = 1000 * TICKS_PER_HEARTBEAT * self.config.tick_ms;
+        let timing = (heartbeat_us, 1000 * self.config.election_ms);
+        self.failover = Some(Failover::new(
+            rank,
+            self.raft.term(),
+            timing,
+            self.time.us(),
+        ));
+    }
+
+    /// Decides which of two members campaigns, when the other one requests a pre-vote.
+    pub(super) fn observe_rival(&mut self, envelope: &Envelope) {
+        let (Some(failover), Message::PreVote { last }) = (&mut self.failover, &envelope.message)
+        else {
+            return;
+        };
+        let (ours, now_us) = (self.raft.last(), self.time.us());
+        let is_asking = self.raft.role() == RoleKind::PreCandidate;
+        if *last < ours {
+            mark!("failover: the candidate lacks entries");
+            failover.overtake(now_us);
+        } else if *last > ours || envelope.from < self.raft.id() || !is_asking {
+            // If both went on, each would vote for itself.
+            mark!("failover: yields to another candidate", is_asking);
+            self.raft.withdraw(&mut self.out);
+            failover.postpone(now_us);
+        }
+    }
+
+    pub(super) fn advance_failover(&mut self) {
+        let is_over = self.raft.leader().is_some() || self.exchanging || self.stopping;
+        self.failover.take_if(|_| is_over);
+        let (term, now_us) = (self.raft.term(), self.time.us());
+        if (self.failover.as_mut()).is_some_and(|failover| failover.is_due(term, now_us)) {
+            self.raft.campaign(&mut self.out);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERM: Term = Term(4);
+
+    fn failover(rank: u64) -> Failover {
+        Failover::new(rank, TERM, (100_000, 1_000_000), 0)
+    }
+
+    #[test]
+    fn the_first_follower_campaigns_immediately_and_the_others_take_turns() {
+        assert!(failover(0).is_due(TERM, 0));
+        assert!(!failover(2).is_due(TERM, 19_999));
+        assert!(failover(2).is_due(TERM, 20_000));
+    }
+
+    #[test]
+    fn a_follower_with_more_entries_campaigns_again_without_the_full_wait() {
+        let mut failover = failover(0);
+        assert!(failover.is_due(TERM, 0));
+        assert_eq!(failover.due_us(), Some(200_000));
+        failover.overtake(5000);
+        assert_eq!(failover.due_us(), Some(15_000));
+    }
+
+    #[test]
+    fn a_vote_in_progress_is_not_interrupted() {
+        let mut failover = failover(1);
+        assert!(!failover.is_due(Term(5), 10_000));
+        failover.overtake(11_000);
+        assert_eq!(failover.due_us(), Some(220_000));
+    }
+
+    #[test]
+    fn rejected_pre_votes_are_not_repeated_after_the_election_timeout() {
+        let mut failover = failover(0);
+        let asked = (0..30).filter(|n| failover.is_due(TERM, n * 100_000));
+        assert_eq!(Vec::from_iter(asked), [0, 2, 4, 6, 8]);
+    }
+
+    #[test]
+    fn split_votes_back_off_until_the_election_timeout_takes_over() {
+        let mut failover = failover(0);
+        let waits = [5, 6, 7, 8].map(|term| {
+            assert!(!failover.is_due(Term(term), 0));
+            failover.due_us()
+        });
+        assert_eq!(waits, [Some(200_000), Some(400_000), Some(800_000), None]);
+    }
+}

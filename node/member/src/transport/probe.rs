@@ -1,0 +1,60 @@
+//! Finds out whether a peer's process has exited, after its connection has closed.
+//!
+//! A closed connection alone proves little, because a firewall or a proxy can reset it. The kernel
+//! of a host on which the process has exited also refuses new connections. A host that is down or
+//! unreachable does neither, so only the election timeout detects it.
+
+use super::dialer::{ConnectError, Dialer, query_membership};
+use crate::peer::HelloRefusal;
+use quorate_base::env::threads::sleep;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+/// An exiting process can close a connection before its listener, which then accepts and resets the
+/// probe. The probe is repeated after each of these pauses.
+const PAUSES_MS: [u64; 5] = [0, 1, 4, 16, 64];
+
+/// Returns whether there is evidence that no member runs at these peer URLs.
+pub(super) fn is_down(dialer: &Dialer, urls: &[String]) -> bool {
+    let attempt = |pause_ms| {
+        sleep(Duration::from_millis(pause_ms));
+        query_membership(dialer, urls).map_or_else(|error| judge(&error), |_| Some(false))
+    };
+    PAUSES_MS.into_iter().find_map(attempt).unwrap_or(false)
+}
+
+/// Returns whether a failed probe shows that the peer is down, or `None` to try again.
+fn judge(error: &ConnectError) -> Option<bool> {
+    match error {
+        ConnectError::Io(error) => match error.kind() {
+            ErrorKind::ConnectionRefused => Some(true),
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => None,
+            _ => Some(false),
+        },
+        // The process is stopping, or has already been restarted.
+        ConnectError::Refused(HelloRefusal::NotReady) => Some(true),
+        ConnectError::Tls(_) | ConnectError::Protocol(_) => None,
+        ConnectError::Scheme(_)
+        | ConnectError::Refused(_)
+        | ConnectError::PeerTooOld { .. }
+        | ConnectError::TooOld(_)
+        | ConnectError::RefusedHere(_) => Some(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_shows_that_a_peer_is_down() {
+        let io = |kind: ErrorKind| judge(&ConnectError::Io(kind.into()));
+        assert_eq!(io(ErrorKind::ConnectionRefused), Some(true));
+        assert_eq!(io(ErrorKind::ConnectionReset), None);
+        assert_eq!(io(ErrorKind::TimedOut), Some(false));
+        assert_eq!(io(ErrorKind::HostUnreachable), Some(false));
+        let rejected = |why| judge(&ConnectError::Refused(why));
+        assert_eq!(rejected(HelloRefusal::NotReady), Some(true));
+        assert_eq!(rejected(HelloRefusal::Busy), Some(false));
+    }
+}
