@@ -1,6 +1,7 @@
 //! Prints the rounds of one workload on all servers, and judges Quorate's figures against etcd's.
 
 use super::load::{ETCD, Measured, QUORATE, Stage};
+use super::publish::pair;
 use super::report::{Report, Table};
 use super::stats::{Ratio, median};
 
@@ -91,6 +92,38 @@ impl Comparison<'_> {
             println!("{}", line.trim_end());
         }
         self.judge(samples, report);
+        let cpu = ratio(samples, QUORATE, CPU);
+        report.add(self.table, self.title, self.cells(samples), Some(cpu));
+    }
+
+    /// Returns the cells of the workload's row in its Markdown table.
+    fn cells(&self, samples: &[Vec<Sample>]) -> Vec<String> {
+        let cell = |figure, decimals| {
+            let [ours, theirs] =
+                [QUORATE, ETCD].map(|it| column(&samples[usize::from(it)], figure));
+            pair(median(&ours), median(&theirs), decimals)
+        };
+        let latency = |figure| match self.latency {
+            Latency::Unknown => "n/a".to_owned(),
+            Latency::P99 | Latency::Both => cell(figure, 2),
+        };
+        let mut cells = Vec::new();
+        if self.table != Table::Trials {
+            let is_slow = median(&column(&samples[usize::from(ETCD)], PER_SECOND)) < 100.0;
+            cells.extend([cell(PER_SECOND, usize::from(is_slow)), latency(P50)]);
+        }
+        cells.extend([
+            latency(P99),
+            cell(CPU, 1),
+            ratio(samples, QUORATE, CPU).to_string(),
+        ]);
+        if self.table != Table::Requests {
+            let memory = self
+                .memory
+                .map(|unit| format!("{} {unit}", cell(MEMORY, 0)));
+            cells.push(memory.unwrap_or_else(|| "n/a".to_owned()));
+        }
+        cells
     }
 
     fn judge(&self, samples: &[Vec<Sample>], report: &mut Report) {

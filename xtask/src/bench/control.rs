@@ -1,10 +1,12 @@
-//! Queries and controls a cluster with etcdctl.
+//! Queries and controls a cluster with etcdctl and the HTTP API.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_support::cluster::Cluster;
+use quorate_support::http;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// Returns the slot of the leader.
 pub fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
@@ -18,7 +20,7 @@ pub fn leader(etcdctl: &Path, cluster: &Cluster) -> Result<usize> {
 }
 
 /// Returns a member's status response.
-pub fn status(etcdctl: &Path, cluster: &Cluster, slot: usize) -> Result<Value> {
+fn status(etcdctl: &Path, cluster: &Cluster, slot: usize) -> Result<Value> {
     let args = ["endpoint", "status", "--write-out=json"];
     let printed: Value = serde_json::from_str(&control(etcdctl, cluster, slot, &args)?)?;
     Ok(printed[0]["Status"].clone())
@@ -37,4 +39,27 @@ pub fn control(etcdctl: &Path, cluster: &Cluster, slot: usize, args: &[&str]) ->
         bail!("etcdctl {}: {errors}", args.join(" "));
     }
     Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Calls a method of a member's HTTP API, such as `kv/range`. This is cheap enough for polling.
+pub fn call(cluster: &Cluster, slot: usize, method: &str, request: &Value) -> Result<Value> {
+    const TIMEOUT: Duration = Duration::from_secs(600);
+    let url = format!("http://{}/v3/{method}", cluster.endpoint(slot));
+    let post = http::agent()
+        .post(&url)
+        .config()
+        .timeout_global(Some(TIMEOUT))
+        .build();
+    let post = post.content_type("application/json");
+    let mut response = post
+        .send(request.to_string())
+        .with_context(|| url.clone())?;
+    let body = response.body_mut().read_to_string()?;
+    ensure!(response.status() == 200, "{url}: {body}");
+    Ok(serde_json::from_str(&body)?)
+}
+
+/// Reads an integer of the HTTP API, which encodes it as a string and omits it if it is zero.
+pub fn integer(field: &Value) -> u64 {
+    field.as_str().and_then(|it| it.parse().ok()).unwrap_or(0)
 }

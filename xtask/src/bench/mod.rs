@@ -6,13 +6,17 @@
 
 mod archive;
 mod backup;
+mod chart;
 mod compare;
 mod control;
+mod failover;
 mod kubernetes;
 mod load;
 mod million;
+mod publish;
 mod report;
 mod requests;
+mod size;
 mod stats;
 mod trials;
 
@@ -30,7 +34,7 @@ pub struct Options {
     /// The number of rounds for each workload. The table shows medians.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Multiply the requests per round by this factor. Use 0.1 for a quick run.
+    /// Multiply the requests, kills and data sizes by this factor. Use 0.1 for a quick run.
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
     /// Run only the workloads and trials whose name contains this text.
@@ -39,7 +43,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, backups and a migration at scale (takes 25 minutes).
+    /// Also measure watchers, leases, backups and large stores (takes an hour and 35 GB of disk).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
@@ -54,6 +58,9 @@ pub struct Options {
     /// Also measure this `quorate` binary, such as a build of an earlier commit.
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
+    /// Print the results as Markdown tables, and write docs/pictures/benchmarks.svg.
+    #[arg(long)]
+    publish: bool,
 }
 
 /// Runs the selected workloads and prints their results.
@@ -83,7 +90,17 @@ pub fn run(options: &Options) -> Result<()> {
     let measured = measure(&stage, &mut report);
     let _ = std::fs::remove_dir_all(stage.dir);
     report.print_verdicts();
+    if options.publish {
+        print!("{}", publish::tables(&report.rows));
+    }
     measured?;
+    if options.publish {
+        let chart = chart::draw(&report.rows, &machine);
+        let chart =
+            chart.context("there is no chart, because no selected workload runs on etcd")?;
+        std::fs::write(shell::root().join(chart::PATH), chart)?;
+        println!("\nwrote {}", chart::PATH);
+    }
     if options.check && !report.missed.is_empty() {
         bail!("{} goals were missed", report.missed.len());
     }
@@ -91,8 +108,12 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
+    if stage.options.trials {
+        size::check_disk(stage)?;
+    }
     requests::run(stage, report)?;
     kubernetes::run(stage, report)?;
+    failover::run(stage, report)?;
     if stage.options.million {
         let quorate = &stage.servers[usize::from(QUORATE)];
         let missed = million::run(quorate, stage.tools, stage.dir, stage.port(3))?;
@@ -111,7 +132,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
                 .extend(missed.iter().map(|what| format!("{name}: {what}")));
         }
     }
-    Ok(())
+    size::run(stage, report)
 }
 
 fn machine() -> Result<String> {

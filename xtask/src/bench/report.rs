@@ -7,19 +7,45 @@ use super::stats::{Ratio, Verdict};
 pub enum Table {
     Requests,
     Kubernetes,
+    Failover,
     Trials,
     Expiry,
+    Size,
+}
+
+/// The published result of one workload.
+pub struct Row {
+    pub table: Table,
+    pub title: String,
+    /// The columns after the title.
+    pub cells: Vec<String>,
+    /// The ratio to etcd that the chart shows.
+    pub ratio: Option<Ratio>,
 }
 
 #[derive(Default)]
 pub struct Report {
+    pub rows: Vec<Row>,
     pub missed: Vec<String>,
-    pub ties: Vec<String>,
+    ties: Vec<String>,
     /// The table whose heading was printed last.
-    pub printing: Option<Table>,
+    printing: Option<Table>,
 }
 
 impl Report {
+    /// Adds a row to publish, and capitalizes its title.
+    pub fn add(&mut self, table: Table, title: &str, cells: Vec<String>, ratio: Option<Ratio>) {
+        let mut letters = title.chars();
+        let first = letters.next().map(|letter| letter.to_ascii_uppercase());
+        let title = first.into_iter().chain(letters).collect();
+        self.rows.push(Row {
+            table,
+            title,
+            cells,
+            ratio,
+        });
+    }
+
     /// Records a tie or a missed goal, if the ratio is above the goal.
     pub fn judge(&mut self, title: &str, what: &str, ratio: Ratio, goal: f64) {
         let line = format!("{title}: {what} is {ratio} of etcd's; the goal is at most {goal:.2}");

@@ -51,6 +51,15 @@ impl Ratio {
         }
     }
 
+    /// Returns the same ratio as if it came from a single round.
+    pub fn without_spread(self) -> Self {
+        Self {
+            min: self.value,
+            max: self.value,
+            ..self
+        }
+    }
+
     /// Compares the ratio with the highest ratio that meets the goal.
     pub fn verdict(&self, goal: f64) -> Verdict {
         if self.value <= goal {

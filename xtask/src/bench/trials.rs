@@ -2,6 +2,7 @@
 
 use super::compare::{BELOW_ETCD, Comparison, Latency, Sample};
 use super::load::{ETCD, Measured, QUORATE, Stage};
+use super::publish::pair;
 use super::report::{Report, Table};
 use super::stats::{Ratio, median};
 use anyhow::{Context, Result};
@@ -131,6 +132,7 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
             median(&p99_ms[at])
         );
     }
+    let (mut cells, mut charted) = (Vec::new(), None);
     for (what, all) in [
         ("time to revoke", seconds),
         ("p99 of concurrent puts", p99_ms),
@@ -139,6 +141,9 @@ fn expiry(stage: &Stage, report: &mut Report) -> Result<()> {
         let ratio = Ratio::of(ours, theirs);
         println!("  {what}: {ratio} of etcd's");
         report.judge(EXPIRY, what, ratio, BELOW_ETCD);
+        cells.extend([pair(median(ours), median(theirs), 1), ratio.to_string()]);
+        charted.get_or_insert(ratio);
     }
+    report.add(Table::Expiry, EXPIRY, cells, charted);
     Ok(())
 }

@@ -1,0 +1,166 @@
+//! Draws Quorate's ratios to etcd as an SVG bar chart.
+//!
+//! The chart has an opaque background, so that it is readable on both light and dark pages.
+
+use super::report::{Row, Table};
+use super::stats::Ratio;
+
+/// Where `--publish` writes the chart, relative to the repository.
+pub const PATH: &str = "docs/pictures/benchmarks.svg";
+
+const TITLE: &str = "Quorate's figure divided by etcd's (lower is better)";
+const WIDTH: f64 = 820.0;
+const MARGIN: f64 = 16.0;
+const LINE: f64 = 22.0;
+/// The position of the first row.
+const TOP: f64 = 62.0;
+/// The position and the greatest length of the bars.
+const BAR_X: f64 = 330.0;
+const BAR_WIDTH: f64 = 420.0;
+/// Longer bars are cut off at this ratio. Their labels still show the full value.
+const RATIO_MAX: f64 = 2.0;
+const INK: &str = "#1f2328";
+
+fn heading(table: Table) -> &'static str {
+    match table {
+        Table::Requests => "CPU per request",
+        Table::Kubernetes => "CPU per Kubernetes update or list",
+        Table::Failover => "Median write gap when the leader stops",
+        Table::Trials => "CPU per event or request",
+        Table::Expiry | Table::Size => "Time to complete",
+    }
+}
+
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+}
+
+fn text(x: f64, y: f64, attributes: &str, content: &str) -> String {
+    format!(
+        "<text x=\"{x:.1}\" y=\"{y:.1}\"{attributes}>{}</text>\n",
+        escape(content)
+    )
+}
+
+/// Draws one row with its baseline at `y`. `x` maps a ratio to its position.
+fn bar(title: &str, ratio: Ratio, y: f64, x: impl Fn(f64) -> f64) -> String {
+    let mut svg = text(BAR_X - 8.0, y, " text-anchor=\"end\"", title);
+    let color = if ratio.value <= 1.0 {
+        "#4493f8"
+    } else {
+        "#e16f24"
+    };
+    let (top, width) = (y - 12.0, x(ratio.value) - BAR_X);
+    svg += &format!(
+        "<rect x=\"{BAR_X}\" y=\"{top}\" width=\"{width:.1}\" height=\"15\" fill=\"{color}\"/>\n"
+    );
+    if ratio.min < ratio.max {
+        let (from, to, y) = (x(ratio.min), x(ratio.max), y - 4.5);
+        svg += &format!("<path d=\"M{from:.1} {y}H{to:.1}\" stroke=\"{INK}\"/>\n");
+    }
+    svg + &text(
+        x(ratio.max) + 6.0,
+        y,
+        "",
+        &ratio.without_spread().to_string(),
+    )
+}
+
+/// Returns the chart of all rows that have a ratio, or `None` if no row has one.
+pub fn draw(rows: &[Row], caption: &str) -> Option<String> {
+    let bars = Vec::from_iter(rows.iter().filter_map(|row| Some((row, row.ratio?))));
+    let largest = bars.iter().map(|(_, ratio)| ratio.max).reduce(f64::max)?;
+    let axis = largest.clamp(1.0, RATIO_MAX);
+    let x = |ratio: f64| BAR_X + BAR_WIDTH * ratio.min(axis) / axis;
+    let (mut body, mut y) = (String::new(), TOP);
+    for group in bars.chunk_by(|a, b| a.0.table == b.0.table) {
+        body += &text(
+            MARGIN,
+            y,
+            " font-weight=\"bold\"",
+            heading(group[0].0.table),
+        );
+        for (row, ratio) in group {
+            y += LINE;
+            body += &bar(&row.title, *ratio, y, x);
+        }
+        y += 1.5 * LINE;
+    }
+    let (etcd, top, bottom, height) = (x(1.0), TOP - 8.0, y - LINE, y + LINE + MARGIN);
+    let small = " font-size=\"11\"";
+    let parts = [
+        format!(
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
+             viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" font-family=\"sans-serif\" \
+             font-size=\"13\" fill=\"{INK}\">\n<title>{TITLE}</title>\n\
+             <rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"#ffffff\"/>\n"
+        ),
+        text(
+            MARGIN,
+            28.0,
+            " font-size=\"16\" font-weight=\"bold\"",
+            TITLE,
+        ),
+        body,
+        format!(
+            "<path d=\"M{etcd:.1} {top}V{bottom}\" stroke=\"{INK}\" stroke-dasharray=\"4\"/>\n"
+        ),
+        text(etcd, top - 6.0, " text-anchor=\"middle\"", "etcd = 1.0"),
+        text(
+            MARGIN,
+            y,
+            small,
+            "Thin lines span the best and the worst round.",
+        ),
+        text(MARGIN, y + 18.0, small, caption),
+        "</svg>\n".to_owned(),
+    ];
+    Some(parts.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::report::Report;
+
+    fn chart(title: &str, ours: &[f64]) -> String {
+        let mut report = Report::default();
+        let ratio = Ratio::of(ours, &vec![1.0; ours.len()]);
+        report.add(Table::Requests, title, Vec::new(), Some(ratio));
+        report.add(Table::Size, "without a ratio", Vec::new(), None);
+        draw(&report.rows, "2 x <cpu>").unwrap()
+    }
+
+    #[test]
+    fn bars_and_spreads_are_proportional_to_the_line_for_etcd() {
+        let svg = chart("put", &[0.2, 0.25, 0.5]);
+        assert!(svg.contains(r#"width="105.0" height="15""#), "{svg}");
+        assert!(svg.contains("M414.0 79.5H540.0"), "{svg}");
+        assert!(svg.contains("M750.0 54V"), "{svg}");
+        assert!(!svg.contains("a ratio"), "{svg}");
+    }
+
+    #[test]
+    fn a_long_bar_is_cut_off_and_keeps_its_label() {
+        let svg = chart("put", &[5.0]);
+        assert!(svg.contains(r#"width="420.0" height="15""#), "{svg}");
+        assert!(
+            svg.contains("M540.0 54V") && svg.contains(">5.00<"),
+            "{svg}"
+        );
+    }
+
+    #[test]
+    fn text_is_escaped() {
+        let svg = chart("a < b & c", &[0.5]);
+        assert!(svg.contains(">A &lt; b &amp; c<"), "{svg}");
+        assert!(svg.contains(">2 x &lt;cpu&gt;<"), "{svg}");
+    }
+
+    #[test]
+    fn a_run_without_ratios_has_no_chart() {
+        assert_eq!(draw(&[], ""), None);
+    }
+}

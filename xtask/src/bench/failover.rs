@@ -1,0 +1,168 @@
+//! Compares how long writes stall when the leader's process is killed or terminated.
+//!
+//! The writer is `xtask/support/src/failover.go`. The servers take turns after every kill.
+
+use super::control::leader;
+use super::load::{ETCD, QUORATE, Stage, figures};
+use super::publish::pair;
+use super::report::{Report, Table};
+use super::stats::{Ratio, divide, median, percentile};
+use anyhow::{Context, Result, ensure};
+use quorate_support::cluster::{Cluster, Layout};
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+const KILLS: u32 = 20;
+/// The highest ratios to etcd that meet the goals after SIGKILL.
+const MEDIAN_GOAL: f64 = 0.10;
+const P90_GOAL: f64 = 0.25;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Signal {
+    Kill,
+    Terminate,
+}
+
+const ROWS: [(&str, usize, Signal); 3] = [
+    ("failover, SIGKILL, 3 members", 3, Signal::Kill),
+    ("failover, SIGKILL, 5 members", 5, Signal::Kill),
+    ("failover, SIGTERM, 3 members", 3, Signal::Terminate),
+];
+
+/// Measures the selected rows.
+pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
+    for (title, members, signal) in ROWS.into_iter().filter(|row| stage.selects(row.0)) {
+        let gaps = measure(stage, members, signal).context(title)?;
+        record(stage, title, signal, &gaps, report);
+    }
+    Ok(())
+}
+
+/// Returns the longest gap of each kill in milliseconds, by server.
+fn measure(stage: &Stage, members: usize, signal: Signal) -> Result<Vec<Vec<f64>>> {
+    let mut clusters = Vec::new();
+    for (which, _) in (0..).zip(stage.servers) {
+        let layout = Layout {
+            members,
+            ..Layout::default()
+        };
+        clusters.push((stage.start_as(which, "", layout)?, 0));
+    }
+    stage.interleave(stage.scaled(KILLS, 1) as usize, |which| {
+        let (cluster, kills) = &mut clusters[usize::from(which)];
+        *kills += 1;
+        fail_over(stage, cluster, signal, *kills)
+    })
+}
+
+/// Stops the leader under writes, restarts it, and returns the longest gap in milliseconds.
+fn fail_over(stage: &Stage, cluster: &mut Cluster, signal: Signal, number: usize) -> Result<f64> {
+    let leader = leader(&stage.tools.etcdctl, cluster)?;
+    // The writer rotates over the followers, so that it does not always use the next leader.
+    let follower = (leader + 1 + number % (cluster.size() - 1)) % cluster.size();
+    let mut writer = Command::new(&stage.tools.failover)
+        .arg(format!("--endpoint={}", cluster.endpoint(follower)))
+        .arg(format!("--prefix=failover-{number}"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .context("cannot start the writer")?;
+    let mut lines = BufReader::new(writer.stdout.take().context("no output")?).lines();
+    let stopped = lines
+        .next()
+        .context("the writer failed")
+        .and_then(|_| match signal {
+            Signal::Kill => {
+                cluster.kill(leader);
+                Ok(())
+            }
+            Signal::Terminate => cluster.terminate(leader),
+        });
+    drop(writer.stdin.take());
+    let result = lines.next();
+    ensure!(
+        writer.wait()?.success(),
+        "the writer failed. The log of its member:\n{}",
+        cluster.log_tail(follower)
+    );
+    stopped?;
+    let [gap_ms] = figures(&result.context("the writer printed no result")??)?;
+    cluster.restart(leader)?;
+    Ok(gap_ms)
+}
+
+/// Returns the ratio of a statistic over all kills. For the spread, the kills are divided into
+/// `rounds` groups.
+fn ratio(ours: &[f64], theirs: &[f64], rounds: usize, statistic: fn(&[f64]) -> f64) -> Ratio {
+    let by_round = |gaps: &[f64]| {
+        let groups = gaps.chunks(gaps.len().div_ceil(rounds.max(1)));
+        Vec::from_iter(groups.map(statistic))
+    };
+    let rounds = Ratio::of(&by_round(ours), &by_round(theirs));
+    let value = divide(statistic(ours), statistic(theirs));
+    Ratio {
+        value,
+        min: rounds.min.min(value),
+        max: rounds.max.max(value),
+    }
+}
+
+fn p90(gaps: &[f64]) -> f64 {
+    percentile(gaps, 90)
+}
+
+fn record(stage: &Stage, title: &str, signal: Signal, gaps: &[Vec<f64>], report: &mut Report) {
+    let heading = format!(
+        "{:<44} {:<8} {:>9} {:>9} {:>9}  {:<24} p90 ratio (spread)",
+        "longest gap between writes", "", "median ms", "p90 ms", "max ms", "median ratio (spread)"
+    );
+    report.print_heading(Table::Failover, &heading);
+    let (ours, theirs) = (&gaps[usize::from(QUORATE)], &gaps[usize::from(ETCD)]);
+    let ratios = |gaps| [median, p90].map(|it| ratio(gaps, theirs, stage.options.rounds, it));
+    for ((which, server), gaps) in (0..).zip(stage.servers).zip(gaps) {
+        let [of_median, of_p90] = ratios(gaps).map(|it| it.to_string());
+        println!(
+            "{:<44} {:<8} {:>9.1} {:>9.1} {:>9.1}  {of_median:<24} {of_p90}",
+            if which == ETCD { title } else { "" },
+            server.name,
+            median(gaps),
+            p90(gaps),
+            percentile(gaps, 100)
+        );
+    }
+    let [of_median, of_p90] = ratios(ours);
+    match signal {
+        // These goals apply to all kills together, so one good round does not make a tie.
+        Signal::Kill => {
+            report.judge(
+                title,
+                "the median gap",
+                of_median.without_spread(),
+                MEDIAN_GOAL,
+            );
+            report.judge(title, "the p90 gap", of_p90.without_spread(), P90_GOAL);
+        }
+        Signal::Terminate => report.judge(title, "the median gap", of_median, 1.0),
+    }
+    let cells = vec![
+        pair(median(ours), median(theirs), 1),
+        pair(p90(ours), p90(theirs), 1),
+        of_median.to_string(),
+        of_p90.to_string(),
+    ];
+    report.add(Table::Failover, title, cells, Some(of_median));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ratio_covers_all_kills_and_the_spread_compares_groups() {
+        let ours = [10.0, 20.0, 90.0, 30.0, 40.0, 50.0];
+        let found = ratio(&ours, &[100.0; 6], 2, median);
+        assert_eq!((found.value, found.min, found.max), (0.35, 0.2, 0.4));
+        let found = ratio(&ours, &[100.0; 6], 50, p90);
+        assert_eq!((found.value, found.min, found.max), (0.9, 0.1, 0.9));
+    }
+}
