@@ -152,7 +152,9 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         WATCH => ("--put-total", WATCHERS),
         _ => ("--total", 1),
     };
-    let total = ((f64::from(row.total / each) * scale) as u32).max(row.clients);
+    // The tool prints no p99 for fewer than 100 requests.
+    let least = row.clients.max(100 / each);
+    let total = ((f64::from(row.total / each) * scale) as u32).max(least);
     let endpoints = match row.at {
         At::All => cluster.endpoints(),
         At::Leader => cluster.endpoint(leader(&tools.etcdctl, cluster)?),

@@ -1,9 +1,9 @@
-// Command etcd-failover measures how long writes stall when a leader stops, for `cargo xtask bench`.
+// Command etcd-failover measures how long writes stall when a leader stops.
 //
 // It sends one put at a time to one member, gives up on a put after 250 ms, and retries it. It
-// prints "begin" after a warm-up. The caller then stops the leader and closes standard input. When
-// writes succeed again, the command verifies that every acknowledged key exists, and prints the
-// longest gap between two acknowledgments as "end MILLISECONDS".
+// prints "begin" after a warm-up. `cargo xtask bench` then stops the leader and closes standard
+// input. When writes succeed again, the command verifies that every acknowledged key exists, and
+// prints the longest gap between two acknowledgments as "end MILLISECONDS".
 package main
 
 import (
