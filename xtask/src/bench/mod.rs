@@ -43,7 +43,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, backups and large stores (takes 80 minutes and 35 GB of disk).
+    /// Also measure watchers, leases, backups and large stores (80 minutes, 35 GB of disk).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
