@@ -220,8 +220,8 @@ impl Node {
         self.finish(turn, out);
     }
 
-    /// Stops following `leader`, whose process has probably exited, so that this member grants votes
-    /// before the election timeout has passed. The leader's next message undoes this (A21).
+    /// Stops following `leader`, whose process has probably exited, so that this member grants
+    /// votes before the election timeout has passed. The leader's next message undoes this (A21).
     ///
     /// Returns whether this member was following `leader`.
     pub fn forget_leader(&mut self, leader: MemberId, out: &mut Output) -> bool {

@@ -64,7 +64,9 @@ fn leader(world: &World) -> Option<Arc<Machine>> {
 pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
     world.run_for(SETTLE_MS)?;
     let voters = world.voters();
-    let Some(leader) = leader(world).filter(|_| voters.len() >= 3) else {
+    // A member that finds old damage transfers leadership, or is briefly unable to vote.
+    let is_intact = voters.iter().all(|(_, machine)| !machine.may_be_damaged());
+    let Some(leader) = leader(world).filter(|_| voters.len() >= 3 && is_intact) else {
         return Ok(());
     };
     let mut followers = Vec::from_iter(voters.into_iter().map(|(_, machine)| machine));

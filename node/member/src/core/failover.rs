@@ -1,7 +1,7 @@
 //! Elects a new leader without waiting for the election timeout, when the leader's process exits.
 //!
-//! Each follower finds that out for itself (`transport/probe.rs`). It forgets the leader, so that it
-//! grants votes, and starts a pre-vote. A follower that has no such evidence still rejects the
+//! Each follower finds that out for itself (`transport/probe.rs`). It forgets the leader, so that
+//! it grants votes, and starts a pre-vote. A follower without such evidence still rejects the
 //! pre-vote, so a healthy leader is deposed only if a majority of the voters cannot connect to it.
 //!
 //! The followers all find out at the same moment, so they take turns in the order of their IDs. A
@@ -92,7 +92,7 @@ impl Core {
         mark!("failover: the leader is down");
         tracing::warn!(
             leader = %MemberId(peer),
-            "the leader closed its connection and refuses new ones; starting an election"
+            "the leader refuses connections or has restarted; starting an election"
         );
         let is_before =
             |id: &MemberId| id.0 < self.id() && id.0 != peer && self.connected.contains_key(&id.0);

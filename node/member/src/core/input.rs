@@ -45,7 +45,7 @@ pub enum Input {
         /// The peer's own counters of the commands.
         counters: Vec<u64>,
     },
-    /// A peer closed its connection and refuses new ones.
+    /// There is evidence that a peer's process has exited.
     PeerDown { peer: u64 },
     PeerRefused {
         /// Who we were then: a directory that joins anew is another member.

@@ -130,7 +130,7 @@ pub(crate) trait Sink: Send + Sync {
     /// A peer refused us, when we were `member`, or has called and proved us an older copy.
     fn refused(&self, member: u64, by: u64, why: HelloRefusal);
     fn connected(&self, peer: u64, peer_urls: &[String]);
-    /// The leader closed its connection and refuses new ones. All its messages were delivered.
+    /// The leader's process has exited: it refuses connections, or has called in a new incarnation.
     fn leader_down(&self, peer: u64);
     /// The replicated membership, encoded, for a node that asks; `None` while there is none.
     fn membership(&self) -> Option<Vec<u8>>;

@@ -21,6 +21,7 @@ use quorate_base::codec::DecodeError;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::env::{Listener, Socket};
+use quorate_base::incarnation::PeerIncarnation;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{Shutdown, SocketAddr};
@@ -90,6 +91,8 @@ struct Shared {
     next: AtomicU64,
     /// Open connections by number, the oldest first.
     open: Mutex<BTreeMap<u64, Open>>,
+    /// The incarnation in which each peer last opened a connection for messages.
+    incarnations: Mutex<BTreeMap<u64, PeerIncarnation>>,
     /// A snapshot is arriving, or not installed yet.
     receiving: Arc<AtomicBool>,
 }
@@ -126,6 +129,7 @@ impl Acceptor {
             unfinished: AtomicUsize::new(0),
             next: AtomicU64::new(0),
             open: Mutex::new(BTreeMap::new()),
+            incarnations: Mutex::default(),
             receiving: Arc::default(),
         });
         let mut addresses = Vec::new();
@@ -326,6 +330,7 @@ fn serve(
         }
         Purpose::Messages => {
             replace(shared, number, hello.from);
+            check_restart(shared, &hello);
             shared.sink.connected(hello.from, &hello.peer_urls);
             let link = shared.links.lock().get(&hello.from).cloned();
             if let Some(link) = link {
@@ -337,6 +342,15 @@ fn serve(
             check_leader(shared, hello.from);
             ended
         }
+    }
+}
+
+/// Reports a leader that was restarted too quickly for [`check_leader`] to find its port closed.
+/// Every member starts as a follower.
+fn check_restart(shared: &Shared, hello: &Hello) {
+    let before = shared.incarnations.lock().insert(hello.from, hello.life);
+    if before.is_some_and(|it| it != hello.life) && shared.sink.leads(hello.from) {
+        shared.sink.leader_down(hello.from);
     }
 }
 
