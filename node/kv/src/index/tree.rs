@@ -10,16 +10,18 @@
 //! Caveat: a small node is merged with a neighbor if both fit into one node, but it never borrows
 //! from a large neighbor. In the worst case, nodes are a quarter full.
 
+mod heads;
 mod survey;
 
 pub use survey::{Piece, Survey};
 
 use super::{Entry, Version, Versions};
+use heads::{Heads, KEYS_MAX};
 use std::ops::{AddAssign, ControlFlow, Sub};
 
 /// Keys of a leaf, at most.
-const LEAF_MAX: usize = 64;
-const INNER_MAX: usize = 64;
+const LEAF_MAX: usize = KEYS_MAX;
+const INNER_MAX: usize = KEYS_MAX;
 /// Leaves grow by so many keys: little memory lies idle, and few growths are needed.
 const LEAF_GROWTH: usize = 8;
 
@@ -91,6 +93,8 @@ struct Subtree {
     /// Ended whatever lived in it; the node does not know yet. Nothing in it lives.
     deletion: Option<Box<Version>>,
     node: Node,
+    /// Of the keys of a leaf, or of the lower bounds of all children but the first.
+    heads: Heads,
 }
 
 #[derive(Debug)]
@@ -117,10 +121,12 @@ impl Tree {
             deletion = subtree.deletion.as_deref().or(deletion);
             match &subtree.node {
                 Node::Leaf(keys) => {
-                    let found = find(keys, key).ok();
+                    let found = find(keys, &subtree.heads, key).ok();
                     return found.map(|at| Entry::new(&keys[at], deletion));
                 }
-                Node::Inner(children) => subtree = &children[child_of(children, key)],
+                Node::Inner(children) => {
+                    subtree = &children[child_of(children, &subtree.heads, key)]
+                }
             }
         }
     }
@@ -188,11 +194,11 @@ impl Tree {
         while subtree.counts.live > 0 {
             match &subtree.node {
                 Node::Leaf(keys) => {
-                    let end = find(keys, key).unwrap_or_else(|at| at);
+                    let end = find(keys, &subtree.heads, key).unwrap_or_else(|at| at);
                     return before + keys[..end].iter().filter(|key| key.is_alive()).count();
                 }
                 Node::Inner(children) => {
-                    let at = child_of(children, key);
+                    let at = child_of(children, &subtree.heads, key);
                     before += children[..at].iter().map(Subtree::live).sum::<usize>();
                     subtree = &children[at];
                 }
@@ -203,12 +209,26 @@ impl Tree {
 }
 
 /// Where `key` is among `keys`, or where it would be.
-fn find(keys: &[Versions], key: &[u8]) -> Result<usize, usize> {
-    keys.binary_search_by(|versions| versions.key.as_ref().cmp(key))
+fn find(keys: &[Versions], heads: &Heads, key: &[u8]) -> Result<usize, usize> {
+    let range = heads.narrow(key, |at| &keys[at].key);
+    let start = range.start;
+    let found = keys[range].binary_search_by(|versions| versions.key.as_ref().cmp(key));
+    found.map(|at| start + at).map_err(|at| start + at)
 }
 
-fn child_of(children: &[Subtree], key: &[u8]) -> usize {
-    children[1..].partition_point(|child| child.low.as_ref() <= key)
+fn child_of(children: &[Subtree], heads: &Heads, key: &[u8]) -> usize {
+    let bounded = &children[1..];
+    let range = heads.narrow(key, |at| &bounded[at].low);
+    range.start + bounded[range].partition_point(|child| child.low.as_ref() <= key)
+}
+
+impl Node {
+    fn heads(&self) -> Heads {
+        match self {
+            Self::Leaf(keys) => Heads::new(keys.len(), |at| &keys[at].key),
+            Self::Inner(children) => Heads::new(children.len() - 1, |at| &children[at + 1].low),
+        }
+    }
 }
 
 impl Subtree {
@@ -227,6 +247,7 @@ impl Subtree {
             counts,
             newest: newest.unwrap_or(0),
             deletion: None,
+            heads: node.heads(),
             node,
         }
     }
@@ -252,7 +273,7 @@ impl Subtree {
     ) -> (Counts, Option<Self>) {
         self.pass_deletion_down();
         let (change, split) = match &mut self.node {
-            Node::Leaf(keys) => match find(keys, key) {
+            Node::Leaf(keys) => match find(keys, &self.heads, key) {
                 Ok(at) => {
                     let versions = &mut keys[at];
                     let before = Counts::of(versions);
@@ -263,14 +284,23 @@ impl Subtree {
                 Err(at) => {
                     let versions = Versions::new(key, make(None));
                     self.newest = self.newest.max(versions.latest.main);
-                    (Counts::of(&versions), insert_key(keys, at, versions))
+                    let (change, split) = (Counts::of(&versions), insert_key(keys, at, versions));
+                    match split {
+                        None => self.heads.insert(at, |at| &keys[at].key),
+                        Some(_) => self.heads = self.node.heads(),
+                    }
+                    (change, split)
                 }
             },
             Node::Inner(children) => {
-                let at = child_of(children, key);
+                let at = child_of(children, &self.heads, key);
                 let (change, split) = children[at].upsert(key, make);
                 self.newest = self.newest.max(children[at].newest);
+                let has_grown = split.is_some();
                 let split = split.and_then(|right| insert_child(children, at + 1, right));
+                if has_grown {
+                    self.heads = self.node.heads();
+                }
                 (change, split)
             }
         };
@@ -295,8 +325,12 @@ impl Subtree {
                 self.counts.stale = self.counts.all;
             }
             Node::Leaf(keys) => {
-                let start = from.map_or(0, |from| find(keys, from).unwrap_or_else(|at| at));
-                let stop = end.map_or(keys.len(), |end| find(keys, end).unwrap_or_else(|at| at));
+                let start = from.map_or(0, |from| {
+                    find(keys, &self.heads, from).unwrap_or_else(|at| at)
+                });
+                let stop = end.map_or(keys.len(), |end| {
+                    find(keys, &self.heads, end).unwrap_or_else(|at| at)
+                });
                 for key in keys.get_mut(start..stop).unwrap_or_default() {
                     let before = Counts::of(key);
                     key.delete(deletion);
@@ -304,8 +338,10 @@ impl Subtree {
                 }
             }
             Node::Inner(children) => {
-                let first = from.map_or(0, |from| child_of(children, from));
-                let last = end.map_or(children.len() - 1, |end| child_of(children, end));
+                let first = from.map_or(0, |from| child_of(children, &self.heads, from));
+                let last = end.map_or(children.len() - 1, |end| {
+                    child_of(children, &self.heads, end)
+                });
                 for (at, child) in children.iter_mut().enumerate().take(last + 1).skip(first) {
                     let from = from.filter(|_| at == first);
                     let end = end.filter(|_| at == last);
@@ -332,12 +368,13 @@ impl Subtree {
     fn edit(&mut self, key: &[u8], change: impl FnOnce(&mut Versions) -> bool) -> Counts {
         self.pass_deletion_down();
         let change = match &mut self.node {
-            Node::Leaf(keys) => match find(keys, key) {
+            Node::Leaf(keys) => match find(keys, &self.heads, key) {
                 Err(_) => Counts::default(),
                 Ok(at) => {
                     let before = Counts::of(&keys[at]);
                     if change(&mut keys[at]) {
                         keys.remove(at);
+                        self.heads.remove(at);
                         Counts::default() - before
                     } else {
                         Counts::of(&keys[at]) - before
@@ -345,9 +382,13 @@ impl Subtree {
                 }
             },
             Node::Inner(children) => {
-                let at = child_of(children, key);
+                let at = child_of(children, &self.heads, key);
                 let change = children[at].edit(key, change);
+                let len = children.len();
                 merge_small(children, at);
+                if children.len() < len {
+                    self.heads = self.node.heads();
+                }
                 change
             }
         };
@@ -376,12 +417,14 @@ impl Subtree {
         let deletion = self.deletion.as_deref().or(deletion);
         match &self.node {
             Node::Leaf(keys) => {
-                let start = from.map_or(0, |from| find(keys, from).unwrap_or_else(|at| at));
+                let start = from.map_or(0, |from| {
+                    find(keys, &self.heads, from).unwrap_or_else(|at| at)
+                });
                 let mut keys = keys[start..].iter();
                 keys.try_for_each(|key| visit(Entry::new(key, deletion)))
             }
             Node::Inner(children) => {
-                let start = from.map_or(0, |from| child_of(children, from));
+                let start = from.map_or(0, |from| child_of(children, &self.heads, from));
                 let mut from = from;
                 for child in &children[start..] {
                     if child.has(want, deletion.is_some()) {
@@ -406,13 +449,15 @@ impl Subtree {
         match &self.node {
             Node::Leaf(keys) => {
                 let end = before.map_or(keys.len(), |before| {
-                    find(keys, before).unwrap_or_else(|at| at)
+                    find(keys, &self.heads, before).unwrap_or_else(|at| at)
                 });
                 let mut keys = keys[..end].iter().rev();
                 keys.try_for_each(|key| visit(Entry::new(key, deletion)))
             }
             Node::Inner(children) => {
-                let last = before.map_or(children.len() - 1, |key| child_of(children, key));
+                let last = before.map_or(children.len() - 1, |key| {
+                    child_of(children, &self.heads, key)
+                });
                 let mut before = before;
                 for child in children[..=last].iter().rev() {
                     if child.has(want, deletion.is_some()) {
@@ -508,4 +553,5 @@ fn merge_small(children: &mut Vec<Subtree>, at: usize) {
             unreachable!("all leaves are at the same depth")
         }
     }
+    into.heads = into.node.heads();
 }

@@ -58,14 +58,16 @@ impl Subtree {
         let deletion = self.deletion.as_deref().or(deletion);
         match &self.node {
             Node::Leaf(keys) => {
-                let place = |key| find(keys, key).unwrap_or_else(|at| at);
+                let place = |key| find(keys, &self.heads, key).unwrap_or_else(|at| at);
                 let inside = keys.get(place(from)..end.map_or(keys.len(), place));
                 let mut inside = inside.into_iter().flatten();
                 inside.try_for_each(|key| take(Piece::One(Entry::new(key, deletion))))
             }
             Node::Inner(children) => {
-                let first = child_of(children, from);
-                let last = end.map_or(children.len() - 1, |end| child_of(children, end));
+                let first = child_of(children, &self.heads, from);
+                let last = end.map_or(children.len() - 1, |end| {
+                    child_of(children, &self.heads, end)
+                });
                 (first..=last).try_for_each(|at| {
                     let part = Survey {
                         from: if at == first { from } else { &[] },
