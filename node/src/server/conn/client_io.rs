@@ -4,7 +4,8 @@
 //! With vectored writes, the HTTP/2 driver sends every response above 256 bytes in a separate
 //! system call. With a plain buffer, it copies up to a kilobyte, so many responses share one call.
 //! This module joins the pieces that the driver still writes separately: the header and the payload
-//! of a larger frame.
+//! of a larger frame. The driver also flushes after each such frame, so a long response would take
+//! one system call for every 16 KiB. That flush is postponed until the driver has no more frames.
 //!
 //! Must not know: HTTP.
 
@@ -15,8 +16,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes put together before a write, at most; larger pieces go as they are.
-const GATHER_BYTES_MAX: usize = 32 << 10;
+/// The most bytes that are joined for one write: four full frames. Larger pieces are not copied.
+const GATHER_BYTES_MAX: usize = 65 << 10;
+/// The HTTP/2 driver flushes after each payload of at least this size.
+const PAYLOAD_BYTES_MIN: usize = 1024;
 /// Memory that a silent connection keeps for this.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 /// The bytes that are read before the calls of the connection get a turn. It keeps a burst of small
@@ -30,6 +33,9 @@ pub struct ClientIo<S> {
     sent: usize,
     /// The bytes that were read since the reader last had to wait.
     burst: usize,
+    postpones_flushes: bool,
+    /// The last write was a payload, so more frames may follow immediately.
+    expects_more: bool,
     sending: Transfer,
     inner: S,
 }
@@ -42,8 +48,19 @@ impl<S> ClientIo<S> {
             unsent: Vec::new(),
             sent: 0,
             burst: 0,
+            postpones_flushes: false,
+            expects_more: false,
             sending,
             inner,
+        }
+    }
+
+    /// Lets a flush after a payload return early and wake the task. The driver must flush whenever
+    /// it is polled, as the HTTP/2 driver does.
+    pub fn postponing_flushes(self) -> Self {
+        Self {
+            postpones_flushes: true,
+            ..self
         }
     }
 }
@@ -81,7 +98,6 @@ impl<S: AsyncWrite + Unpin> ClientIo<S> {
         }
         self.sent = 0;
         self.unsent.clear();
-        self.unsent.shrink_to(KEPT_BYTES_MAX);
         Poll::Ready(Ok(()))
     }
 }
@@ -116,17 +132,29 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ClientIo<S> {
         task: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.unsent.len() + bytes.len() <= GATHER_BYTES_MAX {
-            self.unsent.extend_from_slice(bytes);
-            return Poll::Ready(Ok(bytes.len()));
+        if self.unsent.len() + bytes.len() > GATHER_BYTES_MAX {
+            ready!(self.poll_unsent(task))?;
         }
-        ready!(self.poll_unsent(task))?;
-        let Self { inner, sending, .. } = &mut *self;
-        write_unless_evicted(inner, sending, task, bytes)
+        self.expects_more = self.postpones_flushes && bytes.len() >= PAYLOAD_BYTES_MIN;
+        if bytes.len() >= GATHER_BYTES_MAX / 2 && self.unsent.is_empty() {
+            let Self { inner, sending, .. } = &mut *self;
+            return write_unless_evicted(inner, sending, task, bytes);
+        }
+        if self.unsent.len() + bytes.len() > GATHER_BYTES_MAX / 8 {
+            let more = GATHER_BYTES_MAX - self.unsent.len();
+            self.unsent.reserve_exact(more);
+        }
+        self.unsent.extend_from_slice(bytes);
+        Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.expects_more) {
+            task.waker().wake_by_ref();
+            return Poll::Ready(Ok(()));
+        }
         ready!(self.poll_unsent(task))?;
+        self.unsent.shrink_to(KEPT_BYTES_MAX);
         Pin::new(&mut self.inner).poll_flush(task)
     }
 
@@ -197,6 +225,20 @@ mod tests {
         io.write_all(&[3; GATHER_BYTES_MAX]).await.unwrap();
         io.flush().await.unwrap();
         assert_eq!(io.inner.writes, [3000, 300, GATHER_BYTES_MAX]);
+        assert!(io.unsent.capacity() <= KEPT_BYTES_MAX);
+    }
+
+    #[tokio::test]
+    async fn frames_of_a_long_response_share_a_write_although_each_is_flushed() {
+        let mut io = client_io(Bytes::new(), Recorder::default()).postponing_flushes();
+        for _ in 0..5 {
+            io.write_all(&[1; 9]).await.unwrap();
+            io.write_all(&[2; 16 << 10]).await.unwrap();
+            io.flush().await.unwrap();
+        }
+        assert_eq!(io.inner.writes, [4 * (16 << 10) + 5 * 9]);
+        io.flush().await.unwrap();
+        assert_eq!(io.inner.writes[1..], [16 << 10]);
         assert!(io.unsent.capacity() <= KEPT_BYTES_MAX);
     }
 

@@ -194,7 +194,10 @@ where
                     permit.closing().run_until_cancelled(call).await;
                 }
             }
-            Protocol::Http2 => http2(&connection, LazyPongs::new(io), &permit).await,
+            Protocol::Http2 => {
+                let io = LazyPongs::new(io.postponing_flushes());
+                http2(&connection, io, &permit).await;
+            }
         }
     }
 }
