@@ -16,14 +16,14 @@ use crate::output::{Printer, header};
 #[command(after_help = "\
 Examples:
   quorate compact 1000               discard the history before revision 1000
-  quorate compact 1000 --physical    also wait until the disk space is freed
+  quorate compact 1000 --physical    also wait until the old revisions are removed
 
 The latest value of every key is kept. Reads at an earlier revision fail after the compaction.")]
 pub struct CompactArgs {
     /// The oldest revision that remains readable.
     #[arg(value_name = "REVISION", value_parser = parse_count)]
     revision: i64,
-    /// Wait until the compacted history is removed from disk.
+    /// Wait until the member has removed the old revisions. Files shrink later.
     #[arg(long)]
     physical: bool,
 }

@@ -112,7 +112,7 @@ pub enum Op {
 pub struct Compact {
     /// Versions that are neither newest at this revision nor newer go.
     pub revision: Revision,
-    /// The caller also waits until the space is free on the member that answers.
+    /// The caller also waits until the responding member has removed the versions from its index.
     pub physical: bool,
 }
 
