@@ -11,6 +11,7 @@
 //! The `sim` feature adds a simulated disk and lets the simulator schedule threads and locks.
 
 pub mod caller;
+pub mod checksum;
 pub mod codec;
 pub mod env;
 pub mod feature_level;

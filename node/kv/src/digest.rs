@@ -3,6 +3,7 @@
 //! Two members at the same applied index must have the same digest (N11, G17). The digest covers
 //! the effects of commands in order, not the requests. It costs one CRC per record.
 
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_storage::revision_log::Record;
 
 /// The digest of all records so far, as a mark of the revision log stores it.
@@ -64,9 +65,9 @@ impl Digest {
         for (place, number) in head.chunks_exact_mut(8).zip(lengths.iter().chain(&numbers)) {
             place.copy_from_slice(&number.to_le_bytes());
         }
-        let crc = crc32c::crc32c(&head);
-        let crc = crc32c::crc32c_append(crc, key);
-        let crc = crc32c::crc32c_append(crc, value);
+        let crc = crc32c(&head);
+        let crc = crc32c_append(crc, key);
+        let crc = crc32c_append(crc, value);
         // A multiplication by an odd number and xor-shifts are reversible: no two digests
         // before give the same digest after.
         let mut mixed = self.0 ^ (u64::from(crc) | numbers[0] << 32);

@@ -9,6 +9,7 @@ use super::index::{Entry, Version, Want};
 use super::range;
 use super::state::{CHUNK_ENTRIES, Shared};
 use super::types::Revision;
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_storage::revision_log::Pin;
 use std::ops::ControlFlow;
 
@@ -36,7 +37,7 @@ pub(super) fn hash_kv(shared: &Shared, wanted: i64) -> Result<HashKv, Error> {
         (revision, state.revision, state.compacted, kept)
     };
     // Not 0, which JSON would leave out.
-    let mut hash = crc32c::crc32c(b"key");
+    let mut hash = crc32c(b"key");
     let mut from = Some(Vec::new());
     while let Some(start) = from.take() {
         let mut versions = Vec::new();
@@ -100,8 +101,8 @@ fn fold(hash: u32, key: &[u8], version: &Version, pin: &Pin) -> Result<u32, Erro
         version.version.cast_unsigned(),
         lease.0.cast_unsigned(),
     ] {
-        hash = crc32c::crc32c_append(hash, &number.to_le_bytes());
+        hash = crc32c_append(hash, &number.to_le_bytes());
     }
-    hash = crc32c::crc32c_append(hash, key);
-    Ok(crc32c::crc32c_append(hash, &value))
+    hash = crc32c_append(hash, key);
+    Ok(crc32c_append(hash, &value))
 }

@@ -12,12 +12,15 @@ use super::types::{
 };
 use super::walk::{self, Direction, View, Walk};
 use bytes::{Bytes, BytesMut};
-use quorate_storage::revision_log::{self, Pin, Record};
+use quorate_storage::revision_log::{self, Pin, Record, Stored};
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 /// How far above twice the limit a sorted selection grows before it is cut back.
 pub(super) const SELECTION_SLACK: usize = 1024;
+
+/// The number of records that are sorted by location and read together.
+const READ_BATCH: usize = 1024;
 
 /// The revision to read for the one a request names: 0 or less is the newest.
 pub(super) fn resolve(wanted: i64, current: i64, compacted: i64) -> Result<i64, Error> {
@@ -83,10 +86,25 @@ impl Found {
 /// # Panics
 /// If the record is not that of a put at this revision: index and log disagree.
 pub(super) fn read(pin: &Pin, version: &Version) -> Result<(Bytes, LeaseId), revision_log::Error> {
-    let stored = pin.read(version.location)?;
+    Ok(content(&pin.read(version.location)?, version))
+}
+
+/// Reads the values and leases that are not loaded yet.
+fn load_all(pin: &Pin, found: &mut [Found]) -> Result<(), revision_log::Error> {
+    for batch in found.chunks_mut(READ_BATCH) {
+        let missing = Vec::from_iter(batch.iter_mut().filter(|it| it.record.is_none()));
+        let locations = Vec::from_iter(missing.iter().map(|it| it.version.location));
+        for (found, stored) in missing.into_iter().zip(pin.read_many(&locations)?) {
+            found.record = Some(content(&stored, &found.version));
+        }
+    }
+    Ok(())
+}
+
+fn content(stored: &Stored, version: &Version) -> (Bytes, LeaseId) {
     match stored.record() {
         Record::Put { mod_rev, lease, .. } if mod_rev.main == version.main.cast_unsigned() => {
-            Ok((stored.value(), LeaseId(lease)))
+            (stored.value(), LeaseId(lease))
         }
         other => panic!(
             "at {} a put of revision {} was expected, not {other:?}",
@@ -114,16 +132,14 @@ pub(super) fn run(
         return Ok(result);
     }
     let plan = Plan::of(request);
-    let selected = select(shared, pin, request, view, &plan)?;
+    let mut selected = select(shared, pin, request, view, &plan)?;
     result.count = signed(selected.count);
     result.more = plan.limit.is_some_and(|limit| selected.matched > limit);
-    result.kvs.reserve_exact(selected.found.len());
-    for mut found in selected.found {
-        if !request.keys_only {
-            found.load(pin)?;
-        }
-        result.kvs.push(found.into_kv(!request.keys_only));
+    if !request.keys_only {
+        load_all(pin, &mut selected.found)?;
     }
+    let found = selected.found.into_iter();
+    result.kvs = found.map(|it| it.into_kv(!request.keys_only)).collect();
     Ok(result)
 }
 

@@ -577,6 +577,7 @@ pub(crate) fn member_identity(record: &Record<IdentityRecord>) -> Option<Identit
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_base::checksum::{crc32c, crc32c_append};
     use quorate_base::env::real::RealDisk;
 
     struct Counter(u64);
@@ -718,7 +719,7 @@ mod tests {
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[7] = 3;
         let length = 16 + bytes[12] as usize;
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..length]);
+        let crc = crc32c_append(crc32c(&bytes[..8]), &bytes[12..length]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         std::fs::write(&path, bytes).unwrap();
         let refused = open(root.path()).err().unwrap();

@@ -15,6 +15,7 @@
 //! Caveat: copy-on-write file systems (btrfs, ZFS) need free space even to overwrite a file.
 
 use super::error::{Error, IoContext, is_full};
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{Codec, Reader};
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use std::io;
@@ -94,7 +95,7 @@ impl<T: Small> Record<T> {
 
 /// Over everything but itself.
 fn checksum(bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..])
+    crc32c_append(crc32c(&bytes[..8]), &bytes[12..])
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

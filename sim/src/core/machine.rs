@@ -3,6 +3,7 @@
 //! It is deliberately small. It only has to show that every member applies the same entries in the
 //! same order, exactly once. It shares no code with the real state machine.
 
+use quorate_base::checksum::crc32c;
 use quorate_raft::{Entry, LogIndex, Payload};
 use std::collections::BTreeMap;
 
@@ -52,7 +53,7 @@ pub fn fingerprint(entry: &Entry) -> u64 {
     let start = mix(mix(1, entry.id.term.0), entry.id.index.0);
     match &entry.payload {
         Payload::Empty => mix(start, 2),
-        Payload::Command(bytes) => mix(mix(start, 3), u64::from(crc32c::crc32c(bytes))),
+        Payload::Command(bytes) => mix(mix(start, 3), u64::from(crc32c(bytes))),
         Payload::Membership {
             membership,
             context,

@@ -6,6 +6,7 @@ use super::{commands, wal};
 use crate::lifecycle::directory::Directory;
 use crate::lifecycle::error::LifecycleError;
 use crate::{HISTORY_DIR, WAL_DIR};
+use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, Rng};
 use quorate_kv::{MEMBERS_ROW, Members, Store};
 use quorate_raft::{LogIndex, Persist, PersistId};
@@ -223,7 +224,7 @@ fn hash_version(record: &Record<'_>, hasher: &mut DefaultHasher) {
             lease,
             ..
         } => {
-            let value = (value.len(), crc32c::crc32c(value));
+            let value = (value.len(), crc32c(value));
             (
                 key,
                 value,

@@ -2,7 +2,7 @@
 
 use super::records::{self, checked, damaged, read_file};
 use crate::HISTORY_DIR;
-use crc32c::{crc32c, crc32c_append};
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::Disk;
 use quorate_raft::{LogIndex, SnapshotMeta};

@@ -2,6 +2,7 @@
 //!
 //! Numbers are little-endian and have a fixed size.
 
+use quorate_base::checksum::crc32c;
 use quorate_base::codec::{Reader, u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
 use quorate_base::feature_level::FeatureLevel;
@@ -56,7 +57,7 @@ pub fn read_file(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, Error> 
 /// Returns the first `len` bytes if they start with `magic` and end with their checksum.
 pub fn checked<'a>(bytes: &'a [u8], magic: &[u8], len: usize) -> Option<&'a [u8]> {
     let (content, crc) = bytes.get(..len)?.split_last_chunk::<4>()?;
-    (content.starts_with(magic) && crc32c::crc32c(content).to_le_bytes() == *crc).then_some(content)
+    (content.starts_with(magic) && crc32c(content).to_le_bytes() == *crc).then_some(content)
 }
 
 pub fn identity(disk: &dyn Disk) -> Result<OldIdentity, Error> {

@@ -2,6 +2,7 @@
 
 use super::{STAGING, migrate};
 use crate::{HISTORY_DIR, LifecycleError, WAL_DIR};
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::env::OpenMode;
 use quorate_base::env::sim::{Loss, SimDisk, Tape};
 use quorate_kv::{Interval, KeyValue, Members, RangeRequest, Store};
@@ -237,7 +238,7 @@ fn a_newer_format_is_rejected_untouched_with_both_versions() {
     let mut bytes = disk.bytes(&name);
     let end = 16 + quorate_base::codec::u32_at(&bytes, 12) as usize;
     bytes[7] = 3;
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..8]), &bytes[12..end]);
+    let crc = crc32c_append(crc32c(&bytes[..8]), &bytes[12..end]);
     bytes[8..12].copy_from_slice(&crc.to_le_bytes());
     disk.overwrite(&name, bytes);
     let before = disk.digest();

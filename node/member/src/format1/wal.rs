@@ -6,7 +6,7 @@
 use super::commands;
 use super::records::{self, Position, damaged, read_file};
 use crate::WAL_DIR;
-use crc32c::{crc32c, crc32c_append};
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{Reader, u32_at, u64_at};
 use quorate_base::env::Disk;
 use quorate_raft::{Entry, EntryId, HardState, LogIndex, Payload, SnapshotMeta, Term};

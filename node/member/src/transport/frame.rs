@@ -12,6 +12,7 @@
 //! The buffer grows with the bytes actually received, never with the declared length, and never
 //! beyond the current frame. This module does not interpret messages.
 
+use quorate_base::checksum::{crc32c, crc32c_append};
 use std::io::{self, Read};
 
 /// Bytes before the message: length and checksum.
@@ -79,7 +80,7 @@ pub fn put_frame(out: &mut Vec<u8>, message: impl FnOnce(&mut Vec<u8>)) {
 }
 
 fn checksum(len: [u8; 4], rest: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&len), rest)
+    crc32c_append(crc32c(&len), rest)
 }
 
 type Arrived<'a> = ([u8; HEADER_BYTES], &'a [u8]);

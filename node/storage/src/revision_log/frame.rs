@@ -9,6 +9,7 @@
 //! This module must not know about files or what a record means to the state machine.
 
 use super::record::{AppliedMark, MetaKind, Record, Revision};
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_raft::{EntryId, LogIndex, Term};
 
@@ -103,7 +104,7 @@ fn seed(nonce: u64, offset: u64) -> u32 {
     let mut place = [0; 16];
     place[..8].copy_from_slice(&nonce.to_le_bytes());
     place[8..].copy_from_slice(&offset.to_le_bytes());
-    crc32c::crc32c(&place)
+    crc32c(&place)
 }
 
 /// Appends one frame to `out`, whose body `fill` writes. Answers the checksum of the body.
@@ -134,11 +135,11 @@ pub(super) fn encode(
 fn seal_frame(frame: &mut [u8], nonce: u64, offset: u64, kind: Kind, body_len: u32) -> u32 {
     let seed = seed(nonce, offset);
     let (header, body) = frame.split_at_mut(HEADER_BYTES);
-    let body_crc = crc32c::crc32c_append(seed, body);
+    let body_crc = crc32c_append(seed, body);
     header[4..8].copy_from_slice(&body_crc.to_le_bytes());
     header[8..12].copy_from_slice(&body_len.to_le_bytes());
     header[12..16].copy_from_slice(&[kind as u8, 0, 0, 0]);
-    let header_crc = crc32c::crc32c_append(seed, &header[4..]);
+    let header_crc = crc32c_append(seed, &header[4..]);
     header[..4].copy_from_slice(&header_crc.to_le_bytes());
     body_crc
 }
@@ -152,7 +153,7 @@ pub(super) fn decode_header(bytes: &[u8], nonce: u64, offset: u64) -> Option<Hea
     if header[13..] != [0, 0, 0] || body_len as usize > BODY_BYTES_MAX {
         return None;
     }
-    let crc = crc32c::crc32c_append(seed(nonce, offset), &header[4..]);
+    let crc = crc32c_append(seed(nonce, offset), &header[4..]);
     (crc == u32_at(header, 0)).then(|| Header {
         kind,
         body_len,
@@ -162,7 +163,7 @@ pub(super) fn decode_header(bytes: &[u8], nonce: u64, offset: u64) -> Option<Hea
 
 pub(super) fn body_is_whole(header: &Header, padded_body: &[u8], nonce: u64, offset: u64) -> bool {
     padded_body.len() == padded(header.body_len as usize)
-        && crc32c::crc32c_append(seed(nonce, offset), padded_body) == header.body_crc
+        && crc32c_append(seed(nonce, offset), padded_body) == header.body_crc
 }
 
 /// Appends a record's frame to `out`. Answers the checksum of its body.

@@ -10,6 +10,7 @@ use super::frame::{self, APPLIED_BYTES};
 use super::record::AppliedMark;
 use super::{Installed, segment};
 use crate::error::Error;
+use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, OpenMode, read_full};
 
@@ -85,7 +86,7 @@ impl Manifest {
             out.extend_from_slice(&listed.len.to_le_bytes());
             out.extend_from_slice(&listed.compacted_at.to_le_bytes());
         }
-        let crc = crc32c::crc32c(&out);
+        let crc = crc32c(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         out
     }
@@ -99,7 +100,7 @@ impl Manifest {
         };
         let body = bytes.len().checked_sub(4).filter(|len| *len >= FIXED_BYTES);
         let body = &bytes[..body.ok_or_else(|| corrupt("manifest"))?];
-        if body[..8] != MAGIC || crc32c::crc32c(body) != u32_at(bytes, body.len()) {
+        if body[..8] != MAGIC || crc32c(body) != u32_at(bytes, body.len()) {
             return Err(corrupt("manifest checksum mismatch"));
         }
         let found = u16::from_le_bytes([body[8], body[9]]);

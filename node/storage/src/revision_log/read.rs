@@ -17,11 +17,15 @@ use bytes::Bytes;
 use quorate_base::env::locks::RwLock;
 use quorate_base::env::{File, OpenMode, read_full};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Files kept open for reading. Beyond it, the one used longest ago is closed.
 const OPEN_FILES_MAX: usize = 128;
+
+/// The most bytes that one call reads for neighboring records.
+const RUN_BYTES_MAX: u64 = 256 << 10;
 
 /// Reads records from any thread. Cheap to clone.
 #[derive(Clone)]
@@ -89,6 +93,45 @@ impl Pin {
             .inspect_err(|error| self.shared.note_unreadable(error))
     }
 
+    /// Like [`Pin::read`] for each location, in the given order. Records that are neighbors on disk
+    /// take one read and share its buffer.
+    pub fn read_many(&self, locations: &[Location]) -> Result<Vec<Stored>, Error> {
+        let mut sorted = Vec::from_iter(locations.iter().copied().zip(0..));
+        sorted.sort_unstable();
+        let (mut records, mut rest) = (vec![None; locations.len()], sorted.as_slice());
+        while let Some(run) = rest
+            .split_off(..run_len(rest))
+            .filter(|run| !run.is_empty())
+        {
+            self.read_run(run, &mut records)
+                .inspect_err(|error| self.shared.note_unreadable(error))?;
+        }
+        Ok(records.into_iter().flatten().collect())
+    }
+
+    fn read_run(&self, run: &[Wanted], records: &mut [Option<Stored>]) -> Result<(), Error> {
+        let (first, last) = (run[0].0, run[run.len() - 1].0);
+        let segment = (run.len() > 1).then(|| {
+            let view = self.shared.view.read();
+            view.segments.get(&first.segment()).cloned()
+        });
+        let is_on_disk = |it: &Arc<Segment>| end(last) <= it.synced.load(Ordering::Acquire);
+        let Some(segment) = segment.flatten().filter(is_on_disk) else {
+            for (location, at) in run {
+                records[*at] = Some(self.read(*location)?);
+            }
+            return Ok(());
+        };
+        let span = first.offset()..end(last);
+        let bytes = self.shared.handles.read(&self.shared, &segment, span)?;
+        for (location, at) in run {
+            let start = (location.offset() - first.offset()) as usize;
+            let frame = bytes.slice(start..start + location.disk_bytes() as usize);
+            records[*at] = Some(verified(frame, &segment, *location)?);
+        }
+        Ok(())
+    }
+
     fn read_verified(&self, location: Location) -> Result<Stored, Error> {
         let (in_tail, segment) = {
             let view = self.shared.view.read();
@@ -104,11 +147,31 @@ impl Pin {
         if let Some(frame) = in_tail {
             return verified(frame, &segment, location);
         }
-        let frame = self.shared.handles.read(&self.shared, &segment, location)?;
+        let span = location.offset()..end(location);
+        let frame = self.shared.handles.read(&self.shared, &segment, span)?;
         let record = verified(frame, &segment, location)?;
         self.shared.recent.put(location, &record);
         Ok(record)
     }
+}
+
+/// A record, and its position in the caller's list.
+type Wanted = (Location, usize);
+
+fn end(location: Location) -> u64 {
+    location.offset() + u64::from(location.disk_bytes())
+}
+
+/// Returns how many of the first records one read covers. Gaps waste at most a third of it.
+fn run_len(sorted: &[Wanted]) -> usize {
+    let continues = |pair: &&[Wanted]| {
+        let (first, before, next) = (sorted[0].0, pair[0].0, pair[1].0);
+        let gap = next.offset().checked_sub(end(before));
+        next.segment() == first.segment()
+            && gap.is_some_and(|gap| gap <= u64::from(next.disk_bytes() / 2))
+            && end(next) - first.offset() <= RUN_BYTES_MAX
+    };
+    (1 + sorted.windows(2).take_while(continues).count()).min(sorted.len())
 }
 
 /// Checks a frame that was read: the record that was written at this location, or an error.
@@ -146,17 +209,17 @@ struct Handle {
 }
 
 impl Handles {
-    fn read(&self, shared: &Shared, segment: &Segment, at: Location) -> Result<Bytes, Error> {
+    fn read(&self, shared: &Shared, segment: &Segment, span: Range<u64>) -> Result<Bytes, Error> {
         let handle = self.get(shared, segment)?;
-        let mut bytes = vec![0; at.disk_bytes() as usize];
-        let read = read_full(handle.file.as_ref(), &mut bytes, at.offset());
+        let mut bytes = vec![0; (span.end - span.start) as usize];
+        let read = read_full(handle.file.as_ref(), &mut bytes, span.start);
         let read = read.map_err(Error::read(&segment.path))?;
         if read < bytes.len() {
             let (path, what) = (
                 segment.path.clone(),
                 "a record extends past the end of the segment",
             );
-            let (segment, offset) = (segment.id, at.offset());
+            let (segment, offset) = (segment.id, span.start);
             return Err(Error::Corrupt {
                 path,
                 segment,

@@ -21,6 +21,7 @@ use super::snapshot::{self, ChunkPlace, Contents, SnapshotFile, SnapshotId, unpa
 use super::{Installed, Options};
 use crate::error::Error;
 use crate::space::is_short;
+use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use quorate_raft::mark;
 use std::collections::BTreeSet;
@@ -411,7 +412,7 @@ fn present_chunks(
         let want = (described.len - offset).min(CHUNK_BYTES as u64) as usize;
         // What the device cannot read is missing like what was never written.
         *present = read_full(file, &mut buffer[..want], offset).is_ok_and(|read| read == want)
-            && crc32c::crc32c(&buffer[..want]) == *sum;
+            && crc32c(&buffer[..want]) == *sum;
         beat().map_err(|error| Error::Aborted {
             cause: format!("the snapshot sender disconnected: {error}"),
         })?;

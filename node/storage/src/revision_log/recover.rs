@@ -28,6 +28,7 @@ use super::watermark::{self, Durable};
 use super::{Options, RevisionLog, snapshot};
 use crate::error::Error;
 use crate::space::segment_bytes_max;
+use quorate_base::checksum::crc32c_append;
 use quorate_base::env::locks::{Condvar, Mutex, RwLock};
 use quorate_base::env::threads::spawn;
 use quorate_base::env::{Disk, File, OpenMode};
@@ -428,7 +429,7 @@ pub(super) struct Batch {
 impl Batch {
     pub fn add(&mut self, body_crc: u32) {
         self.records += 1;
-        self.crc = crc32c::crc32c_append(self.crc, &body_crc.to_le_bytes());
+        self.crc = crc32c_append(self.crc, &body_crc.to_le_bytes());
     }
 
     fn is_ended_by(&self, mark: &Mark) -> bool {

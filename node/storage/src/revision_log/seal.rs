@@ -12,6 +12,7 @@ use super::record::{Location, Record, Recovered};
 use super::scan::{Frame, Opened, Step};
 use super::segment::{HEADER_BYTES, TRAILER_BYTES, Trailer};
 use crate::error::Error;
+use quorate_base::checksum::crc32c_append;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::read_full;
 
@@ -338,7 +339,7 @@ impl ChunkSums {
         while !bytes.is_empty() {
             let take = bytes.len().min(CHUNK_BYTES - self.partial_len);
             let (now, later) = bytes.split_at(take);
-            self.partial = crc32c::crc32c_append(self.partial, now);
+            self.partial = crc32c_append(self.partial, now);
             self.partial_len += take;
             bytes = later;
             if self.partial_len == CHUNK_BYTES {

@@ -12,6 +12,7 @@ use super::frame;
 use super::record::AppliedMark;
 use super::scan::Opened;
 use crate::error::Error;
+use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, File, read_full};
 use std::sync::OnceLock;
@@ -103,7 +104,7 @@ pub(super) fn encode_header(id: u32, nonce: u64) -> [u8; HEADER_BYTES as usize] 
     header[8..10].copy_from_slice(&FORMAT.to_le_bytes());
     header[12..16].copy_from_slice(&id.to_le_bytes());
     header[16..24].copy_from_slice(&nonce.to_le_bytes());
-    let crc = crc32c::crc32c(&header[..60]);
+    let crc = crc32c(&header[..60]);
     header[60..].copy_from_slice(&crc.to_le_bytes());
     header
 }
@@ -121,7 +122,7 @@ pub(super) fn read_header(file: &dyn File, path: &str, id: u32) -> Result<(u32, 
     if read < header.len() || header[..8] != HEADER_MAGIC {
         return Err(corrupt("invalid segment header"));
     }
-    if crc32c::crc32c(&header[..60]) != u32_at(&header, 60) {
+    if crc32c(&header[..60]) != u32_at(&header, 60) {
         return Err(corrupt("segment header checksum mismatch"));
     }
     check_version(path, &header)?;
@@ -174,7 +175,7 @@ impl Trailer {
         }
         frame::encode_applied(&mut out, &self.last_mark.unwrap_or_default());
         out.resize(TRAILER_BYTES as usize - 4, 0);
-        let crc = crc32c::crc32c(&out);
+        let crc = crc32c(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         out
     }
@@ -182,7 +183,7 @@ impl Trailer {
     fn decode(bytes: &[u8], nonce: u64) -> Option<Self> {
         let whole = bytes.len() == TRAILER_BYTES as usize
             && bytes[..8] == TRAILER_MAGIC
-            && crc32c::crc32c(&bytes[..124]) == u32_at(bytes, 124)
+            && crc32c(&bytes[..124]) == u32_at(bytes, 124)
             && u64_at(bytes, 16) == nonce;
         if !whole {
             return None;

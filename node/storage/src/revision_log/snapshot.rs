@@ -18,6 +18,7 @@ use super::{receive, recover};
 use crate::error::Error;
 use crate::space::has_room;
 use bytes::Bytes;
+use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use sha2::{Digest, Sha256};
@@ -326,7 +327,7 @@ fn describe(dir: &Directory, at: usize, listed: &Listed) -> Result<SnapshotFile,
         if read.map_err(Error::read(&path))? < want {
             return Err(opened.corrupt(offset, "previously written data is missing"));
         }
-        sums.push(crc32c::crc32c(&buffer[..want]));
+        sums.push(crc32c(&buffer[..want]));
         offset += want as u64;
     }
     // Otherwise these checksums would vouch for damage, which only a restore would then find.
@@ -455,7 +456,7 @@ impl Snapshot {
         let mut wire = vec![RAW; 1 + place.len];
         let read = read_full(file.as_ref(), &mut wire[1..], place.offset);
         let read = read.map_err(Error::read(&path))?;
-        if read < place.len || crc32c::crc32c(&wire[1..]) != place.sum {
+        if read < place.len || crc32c(&wire[1..]) != place.sum {
             let (offset, what) = (place.offset, "chunk checksum mismatch");
             return Err(Error::Corrupt {
                 path,
@@ -493,7 +494,7 @@ pub(super) fn unpack<'w>(
         }
         _ => return Err("its compression format is unknown"),
     };
-    match bytes.len() == place.len && crc32c::crc32c(bytes) == place.sum {
+    match bytes.len() == place.len && crc32c(bytes) == place.sum {
         true => Ok(bytes),
         false => Err("its checksum does not match the manifest"),
     }

@@ -142,7 +142,9 @@ impl Tail {
         if self.open.is_empty() {
             return;
         }
-        let bytes = Bytes::from(std::mem::take(&mut self.open));
+        // The next chunk is probably as long, and growing it would copy it several times.
+        let next = Vec::with_capacity(self.open.len().next_power_of_two().min(CHUNK_BYTES));
+        let bytes = Bytes::from(std::mem::replace(&mut self.open, next));
         let chunk = Chunk {
             segment: self.segment,
             start: self.open_start,

@@ -8,6 +8,7 @@
 //! with the offset. Bytes from another log, a previous use of the file, or another offset therefore
 //! never validate. Each record also contains the checksum of the previous record, forming a chain.
 
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{
     Codec, DecodeError, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at, u64_at,
 };
@@ -98,9 +99,9 @@ pub(crate) struct Seed(u32);
 
 impl Seed {
     pub(crate) fn new(log_id: &[u8; 16], segment: u32, incarnation: u64) -> Self {
-        let crc = crc32c::crc32c(log_id);
-        let crc = crc32c::crc32c_append(crc, &segment.to_le_bytes());
-        Self(crc32c::crc32c_append(crc, &incarnation.to_le_bytes()))
+        let crc = crc32c(log_id);
+        let crc = crc32c_append(crc, &segment.to_le_bytes());
+        Self(crc32c_append(crc, &incarnation.to_le_bytes()))
     }
 }
 
@@ -162,8 +163,8 @@ pub(crate) fn push(
     header[24..32].copy_from_slice(&id.index.0.to_le_bytes());
     header[32..40].copy_from_slice(&id.term.0.to_le_bytes());
     header[40..48].copy_from_slice(&stamp.synced.pack().to_le_bytes());
-    let crc = crc32c::crc32c_append(stamp.seed.0, &header[8..]);
-    let crc = crc32c::crc32c_append(crc, &buf[start + HEADER_BYTES..]);
+    let crc = crc32c_append(stamp.seed.0, &header[8..]);
+    let crc = crc32c_append(crc, &buf[start + HEADER_BYTES..]);
     header[4..8].copy_from_slice(&crc.to_le_bytes());
     let own = header_crc(stamp.seed, offset, &header);
     header[0..4].copy_from_slice(&own.to_le_bytes());
@@ -172,8 +173,8 @@ pub(crate) fn push(
 }
 
 fn header_crc(seed: Seed, offset: u32, header: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(seed.0, &offset.to_le_bytes());
-    crc32c::crc32c_append(crc, &header[4..HEADER_BYTES])
+    let crc = crc32c_append(seed.0, &offset.to_le_bytes());
+    crc32c_append(crc, &header[4..HEADER_BYTES])
 }
 
 /// Reads headers of one segment, remembering the seed of the incarnation seen last.
@@ -232,7 +233,7 @@ impl HeaderReader {
     pub(crate) fn body_matches(&mut self, bytes: &[u8], header: &Header) -> bool {
         let seed = self.seed(header.incarnation);
         let end = record_bytes(header.payload_bytes);
-        crc32c::crc32c_append(seed.0, &bytes[8..end]) == header.crc
+        crc32c_append(seed.0, &bytes[8..end]) == header.crc
     }
 }
 

@@ -5,6 +5,7 @@
 //! segments are released (C7). Restarting the log after a snapshot only requires a new segment.
 
 use super::record::Position;
+use quorate_base::checksum::{crc32c, crc32c_append};
 use quorate_base::codec::{Codec, MEMBERSHIP_IDS_MAX, Reader, codec, membership_bytes_max, u32_at};
 use quorate_raft::SnapshotMeta;
 
@@ -107,7 +108,7 @@ impl SegmentHeader {
             "a segment header is longer than its fields can be"
         );
         block.resize(bytes, 0);
-        let crc = crc32c::crc32c(&block);
+        let crc = crc32c(&block);
         block[8..12].copy_from_slice(&crc.to_le_bytes());
         (block, crc)
     }
@@ -119,9 +120,9 @@ impl SegmentHeader {
         }
         let block = bytes.get(..blocks * BLOCK_BYTES)?;
         let crc = u32_at(block, 8);
-        let sum = crc32c::crc32c(&block[..8]);
-        let sum = crc32c::crc32c_append(sum, &[0; 4]);
-        if block[..8] != MAGIC || crc32c::crc32c_append(sum, &block[12..]) != crc {
+        let sum = crc32c(&block[..8]);
+        let sum = crc32c_append(sum, &[0; 4]);
+        if block[..8] != MAGIC || crc32c_append(sum, &block[12..]) != crc {
             return None;
         }
         let mut fields = Reader::new(&block[PREFIX_BYTES..], MEMBERSHIP_IDS_MAX);

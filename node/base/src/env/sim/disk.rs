@@ -20,6 +20,7 @@ mod door;
 mod file;
 
 use super::tape::Tape;
+use crate::checksum::crc32c_append;
 use crate::env::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -427,9 +428,9 @@ impl SimDisk {
         let state = self.lock();
         let mut crc = 0;
         for (name, node) in &state.durable_names {
-            crc = crc32c::crc32c_append(crc, name.as_bytes());
+            crc = crc32c_append(crc, name.as_bytes());
             if let Node::File(number) = node {
-                crc = crc32c::crc32c_append(crc, &state.inodes[number].durable);
+                crc = crc32c_append(crc, &state.inodes[number].durable);
             }
         }
         crc

@@ -55,6 +55,27 @@ fn files(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
+fn n08_neighbors_share_one_read_and_each_of_them_is_verified() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    let [a, b, c] = ["a", "b", "c"].map(|key| machine.put(key, key.as_bytes()));
+    machine.mark();
+    machine.flush().unwrap();
+    let pin = machine.log.reader().pin();
+    let records = pin.read_many(&[c, a, b]).unwrap();
+    let values = Vec::from_iter(records.iter().map(|it| it.value()));
+    assert_eq!(values, ["c", "a", "b"]);
+    let distance = values[0].as_ptr().addr() - values[1].as_ptr().addr();
+    assert_eq!(distance as u64, c.offset() - a.offset());
+
+    let path = format!("{DIR}/{:08}.rev", b.segment());
+    disk.flip(&path, b.offset() as usize + b.disk_bytes() as usize / 2, 0);
+    let error = pin.read_many(&[c, a, b]).unwrap_err();
+    assert!(matches!(error, Error::Corrupt { offset, .. } if offset == b.offset()));
+    assert!(machine.log.reader().damage().is_some());
+}
+
+#[test]
 fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
     let disk = SimDisk::new(0);
     let machine = filled(&disk);

@@ -5,6 +5,7 @@
 
 use super::harness::{Machine, small};
 use crate::revision_log::{MetaKind, Options};
+use quorate_base::checksum::crc32c;
 use quorate_base::env::sim::SimDisk;
 
 /// Bytes as lines of sixteen.
@@ -79,7 +80,7 @@ fn a_newer_format_is_refused_and_says_so() {
     let mut bytes = disk.bytes("log/MANIFEST");
     bytes[8] = 2;
     let end = bytes.len() - 4;
-    let crc = crc32c::crc32c(&bytes[..end]);
+    let crc = crc32c(&bytes[..end]);
     bytes[end..].copy_from_slice(&crc.to_le_bytes());
     disk.overwrite("log/MANIFEST", bytes);
     let error = Machine::open(&disk).err().unwrap().to_string();

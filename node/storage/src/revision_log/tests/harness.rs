@@ -356,6 +356,7 @@ impl Machine {
 
     /// Reads every value through its location and compares it.
     pub fn check_values(&self) {
+        let (mut locations, mut values) = (Vec::new(), Vec::new());
         for (key, versions) in &self.index.keys {
             for (rev, (value, location)) in versions {
                 if *location == Location::SHARED {
@@ -364,8 +365,12 @@ impl Machine {
                 let stored = self.log.read(*location).expect("a live record is readable");
                 assert_eq!(stored.key(), *key, "{rev} at {location}");
                 assert_eq!(stored.value(), value.clone().unwrap_or_default(), "{rev}");
+                locations.push(*location);
+                values.push(stored.value());
             }
         }
+        let together = self.log.reader().pin().read_many(&locations).unwrap();
+        assert_eq!(Vec::from_iter(together.iter().map(|it| it.value())), values);
     }
 }
 

@@ -5,6 +5,7 @@ use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;
 use crate::revision_log::snapshot::{Contents, id_of};
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
+use quorate_base::checksum::crc32c;
 use quorate_base::env::sim::{Loss, SimDisk};
 
 /// A log of several chunks, and a snapshot of it.
@@ -405,7 +406,7 @@ fn f10_rot_at_the_sender_is_never_sent_or_installed() {
     // Version 0.1.0 sends damage in the last chunk of a segment with a matching checksum.
     let mut contents = Contents::decode(&snapshot.manifest()).unwrap();
     let damaged = [&[0], &disk.bytes("log/00000001.rev")[..]].concat();
-    contents.files[0].sums[0] = crc32c::crc32c(&damaged[1..]);
+    contents.files[0].sums[0] = crc32c(&damaged[1..]);
     let manifest = contents.encode();
     let mut receiver = receive(&SimDisk::new(0), &manifest).unwrap();
     receiver.write_chunk(id_of(&manifest), 0, &damaged).unwrap();
