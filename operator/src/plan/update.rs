@@ -1,9 +1,9 @@
 //! Rolling update: restarts members with the latest template, one at a time and the leader last.
 //!
 //! The rule is level-triggered: it acts on any slot that runs an older template. A member that is
-//! not serving is restarted immediately and without a gate. That cannot reduce availability, and it
-//! is how a cluster recovers from a bad template (H44). A serving member is stopped only if the
-//! others form a quorum and every restarted member is serving again.
+//! not serving is restarted without a gate. That cannot reduce availability, and it is how a
+//! cluster recovers from a bad template (H44). A serving member is stopped only if the others form
+//! a quorum and every restarted member is serving again.
 
 use super::guard::{STOP, pass};
 use super::newcomer::label;
@@ -20,7 +20,8 @@ const TRANSFERS_MAX: u32 = 3;
 /// Outdated lives that do not serve, the dead first.
 ///
 /// One that runs may only lack a quorum. It makes way for the newest template once that has proved
-/// to run elsewhere: a bad one would take the last members with it.
+/// to run elsewhere: a bad one would take the last members with it. It also waits while another
+/// member restarts, because the quorum can return at any moment.
 pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     let Some(slots) = facts.observed.slots.known() else {
         return Decision::Pass;
@@ -37,16 +38,33 @@ pub(super) fn broken(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     };
     let unproven = (0..count).map(Slot).find(|slot| {
         let life = slots.lives.get(slot);
-        !life.is_some_and(|life| life.outdated || life.state == LifeState::Running)
+        !life.is_some_and(|life| life.outdated || !fails_to_run(life))
     });
     if let (Some(unproven), true) = (unproven, rank > DEAD) {
         return Decision::Mention(unproven_template(facts, unproven, life));
+    }
+    let mut lives = slots.lives.range(..Slot(count)).map(|(_, life)| life);
+    if let (Some(other), true) = (lives.find(|life| is_restarting(life)), rank > DEAD) {
+        let (other, next) = (&other.label, &life.label);
+        let message = format!("Waiting for {other} to restart before {next} is updated.");
+        return Decision::Mention(note(Reason::Updating, message));
     }
     Decision::Act(Step::StopSlot {
         slot,
         uid: life.uid.clone(),
         asking: None,
     })
+}
+
+/// Returns whether it is stopping, or starting with the latest template. A pod that is stuck
+/// terminating does not count, because its node may never return.
+fn is_restarting(life: &InstanceView) -> bool {
+    let is_updating = life.state == LifeState::Starting && !life.outdated;
+    (life.state == LifeState::Stopping || is_updating) && life.trouble.is_none()
+}
+
+fn fails_to_run(life: &InstanceView) -> bool {
+    !matches!(life.state, LifeState::Running | LifeState::Stopping) && !is_restarting(life)
 }
 
 fn unproven_template(facts: &Facts, slot: Slot, runs: &InstanceView) -> super::Note {

@@ -445,10 +445,11 @@ pub const ROWS: &[Row] = &[
         script("settings_pushed", "SettingsUnconfirmed"),
     ]),
     row(44, "A bad template cannot be replaced because no member is healthy",
-        "outdated pods that are not serving restart without a gate; running ones wait until the template has run elsewhere",
+        "outdated pods that are not serving restart without a gate; running ones restart one at a time, and wait until the template has run elsewhere",
         &[Fault::BadTemplate], &[
         script("h44_bad_from_the_start", "BrokenMustBeWell"),
         script("h44_the_last_that_runs_stays", "BadTemplateForAll"),
+        script("h44_running_members_stop_one_at_a_time", "StopsBackToBack"),
     ]),
     row(45, "Leadership moves between the check and the stop",
         "the leader is read in the same pass and restarts last; it is consulted just before each stop",

@@ -20,6 +20,9 @@ use crate::observed::{
 use crate::plan::{Failed, Plan, Step, plan, quorum};
 use crate::record::{LastMember, OperationKind, Record};
 
+/// A pod that has been stopping for this long is reported as stuck.
+const STUCK_MS: i64 = 60_000;
+
 pub struct Life {
     pub uid: u64,
     pub began: UnixMs,
@@ -32,8 +35,8 @@ pub struct Life {
     pub orphan: bool,
     /// The epoch it was told to take part in.
     pub epoch: u64,
-    /// It was told to stop.
-    pub stopping: bool,
+    /// When it was told to stop.
+    pub stopping: Option<UnixMs>,
     /// The settings it has in force.
     pub settings: SettingsView,
     /// It carries the labels by which it is found.
@@ -239,7 +242,7 @@ impl World {
             .retain(|slot, life| slot.0 < self.count.unwrap_or(0) || life.dead.is_none());
         let stuck = &self.stuck;
         self.lives
-            .retain(|slot, life| !life.stopping || stuck.contains(slot));
+            .retain(|slot, life| life.stopping.is_none() || stuck.contains(slot));
         let lives = &self.lives;
         self.volumes.retain(|slot, volume| {
             let used = lives
@@ -264,7 +267,7 @@ impl World {
                         label: None,
                         orphan: false,
                         epoch: self.record.epoch_due(),
-                        stopping: false,
+                        stopping: None,
                         settings: taken(&self.desired),
                         labelled: true,
                         restore: None,
@@ -362,7 +365,7 @@ impl World {
         let bad = self.bad.contains(&life.revision);
         let state = match life.dead.clone() {
             Some(death) => LifeState::Dead(death),
-            None if life.stopping => LifeState::Stopping,
+            None if life.stopping.is_some() => LifeState::Stopping,
             None if bad => LifeState::CrashLooping {
                 restarts: 2,
                 exit: "exit code 1".to_owned(),
@@ -370,6 +373,8 @@ impl World {
             },
             None => LifeState::Running,
         };
+        let is_stuck = |since: UnixMs| UnixMs(self.now) >= since.plus(STUCK_MS);
+        let is_stuck = state == LifeState::Stopping && life.stopping.is_some_and(is_stuck);
         InstanceView {
             uid: SlotUid(format!("p{}", life.uid)),
             ready: state == LifeState::Running
@@ -385,7 +390,7 @@ impl World {
             ready_since: None,
             labelled: life.labelled,
             outdated: self.revision.is_some_and(|newest| newest != life.revision),
-            trouble: None,
+            trouble: is_stuck.then(|| "it is stuck terminating".to_owned()),
             host: None,
             orphan: life.orphan,
             epoch: Some(life.epoch),
@@ -616,7 +621,7 @@ impl World {
                 self.ask_to_stop(*slot, *asking)?;
                 let life = self.lives.get_mut(slot);
                 if let Some(life) = life.filter(|life| format!("p{}", life.uid) == uid.0) {
-                    life.stopping = true;
+                    life.stopping.get_or_insert(UnixMs(self.now));
                 }
                 Ok(())
             }
