@@ -73,13 +73,11 @@ impl Processes {
         Ok(())
     }
 
-    /// Restarts the processes that have exited, and kills those of a node that is powered off.
+    /// Restarts the processes that have exited, and kills those that must stay stopped.
     pub fn restart_ended(&mut self) -> Result<()> {
         for (spec, child) in &mut self.running {
-            if spec
-                .node
-                .is_some_and(|node| self.run.power_off(node).exists())
-            {
+            let is_off = |node| self.run.power_off(node).exists();
+            if spec.node.is_some_and(is_off) || self.run.stopped(&spec.name).exists() {
                 child.kill()?;
                 child.wait()?;
             } else if let Some(status) = child.try_wait()? {
@@ -108,8 +106,10 @@ fn spawn(run: &Run, spec: &Spec) -> Result<Child> {
         command = Command::new("nsenter");
         command.arg(format!("--net={namespace}")).arg(&spec.program);
     }
+    let extra = std::fs::read_to_string(run.extra_args(&spec.name)).unwrap_or_default();
     command
         .args(&spec.args)
+        .args(extra.lines())
         .env("HOME", run.path())
         .env("TMPDIR", run.join("tmp"))
         .current_dir(run.path())

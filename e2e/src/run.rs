@@ -184,6 +184,16 @@ impl Run {
         self.node(node).join("off")
     }
 
+    /// While this file exists, the named process is killed and not restarted.
+    pub fn stopped(&self, process: &str) -> PathBuf {
+        self.join(&format!("{process}.stopped"))
+    }
+
+    /// A file with more arguments for the next start of the named process, one per line.
+    pub fn extra_args(&self, process: &str) -> PathBuf {
+        self.join(&format!("{process}.args"))
+    }
+
     /// Returns the control group of a node's pods.
     pub fn cgroup_of(&self, node: Node) -> String {
         format!("{}/{}", self.cgroup(), node.name())

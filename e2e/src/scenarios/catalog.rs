@@ -3,7 +3,7 @@
 use super::{
     backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, install, leave, life, manifests,
     manual, mishaps, namespace, nodes, objects, platforms, plugin, production, recover, release,
-    store, switch, tls, upgrade, users,
+    rewind, store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -265,6 +265,13 @@ pub const LONG: &[Scenario] = &[
         needs: Needs::Node,
         run: |kube| store::on_quorate(kube, objects::are_shown_as_kubectl_does),
     },
+    Scenario {
+        name: "rewind",
+        shows: "the caches and controllers of a Kubernetes on Quorate converge after its store is \
+            restored to an earlier time",
+        needs: Needs::Node,
+        run: |kube| store::on_quorate(kube, rewind::informers_converge),
+    },
 ];
 
 /// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
@@ -292,7 +299,7 @@ const LONG_GROUPS: [&[&str]; 9] = [
     &["nodes"],
     &["ipv6", "assigned-ids"],
     &["fields", "namespace", "dual-stack"],
-    &["backup"],
+    &["backup", "rewind"],
 ];
 
 /// Only the nightly command runs these, because they also build a released commit.

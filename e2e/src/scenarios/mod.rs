@@ -34,6 +34,7 @@ mod production;
 mod promises;
 mod recover;
 mod release;
+mod rewind;
 mod store;
 mod switch;
 mod tls;

@@ -112,7 +112,7 @@ fn phases(kube: &Kube) -> Result<Vec<String>> {
 }
 
 /// What a client of the store prints.
-fn quorate(kube: &Kube, port: u16, args: &[&str]) -> Result<String> {
+pub fn quorate(kube: &Kube, port: u16, args: &[&str]) -> Result<String> {
     let output = kube
         .command(&kube.run().join("quorate").to_string_lossy())
         .args(args)
@@ -137,7 +137,7 @@ fn metric(kube: &Kube, port: u16, start: &str) -> Result<String> {
 }
 
 /// Waits until all three serve, and returns which of them leads.
-fn leader(kube: &Kube) -> Result<usize> {
+pub fn leader(kube: &Kube) -> Result<usize> {
     let mut leader = None;
     wait::until("all members are ready, and one leads", STEP_MAX, || {
         let is_ready = |port| page(kube, port, "/readyz").is_ok_and(|(status, _)| status == 200);
