@@ -13,9 +13,6 @@ use crate::failure::Failure;
 
 /// How often an interrupt is checked for.
 const TICK: Duration = Duration::from_millis(100);
-const TICKS_PER_POLL: u32 = 50;
-/// Looking for a new base or timeline takes two more requests, so it is done less often.
-const POLLS_PER_BASE_CHECK: u32 = 12;
 
 /// Returns when the standby has been promoted. Its data is then in `to`.
 pub async fn follow(
@@ -61,11 +58,7 @@ fn until_promoted(
         polls = polls.wrapping_add(1);
         let result = opener().and_then(|archive| match is_requested {
             true => standby.catch_up(&archive, observer),
-            false => standby.poll(
-                &archive,
-                polls.is_multiple_of(POLLS_PER_BASE_CHECK),
-                observer,
-            ),
+            false => standby.poll(&archive, Standby::is_base_check_due(polls), observer),
         });
         check_interrupt()?;
         let why = result.err().map(|error| error.to_string());
@@ -89,7 +82,7 @@ fn until_promoted(
 
 /// Waits for the next poll, and returns whether a promotion was requested.
 fn wait(requests: &Receiver<()>) -> Result<bool, Error> {
-    for _ in 0..TICKS_PER_POLL {
+    for _ in 0..Standby::POLL_INTERVAL.as_millis() / TICK.as_millis() {
         check_interrupt()?;
         match requests.recv_timeout(TICK) {
             Ok(()) => return Ok(true),

@@ -16,9 +16,6 @@ use quorate_member::remove_tree;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a standby lists the new logs, and after how many listings it looks for a new base.
-const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
-const POLLS_PER_BASE_CHECK: u32 = 12;
 /// The pause after a failure doubles from one second up to this.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 const DOWNLOAD_FILE: &str = "restore.download";
@@ -92,8 +89,11 @@ pub struct Restorer {
     import: ImportFile,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    /// Never held during I/O, because `Identity` reads the progress.
     state: Mutex<State>,
     changed: Condvar,
+    /// Held while a caller deletes files. It is acquired before `state`.
+    deleting: Mutex<()>,
 }
 
 impl std::fmt::Debug for Restorer {
@@ -117,6 +117,7 @@ impl Restorer {
             metrics,
             state: Mutex::default(),
             changed: Condvar::new(),
+            deleting: Mutex::default(),
         })
     }
 
@@ -159,6 +160,7 @@ impl Restorer {
 
     /// Hands over a finished restore at `position`, and returns the increase of its revision.
     pub fn take(&self, position: &str) -> Result<u64, Error> {
+        let _deleting = self.deleting.lock();
         let mut state = self.state.lock();
         let ready = state.progress.clone().filter(|it| it.stage == Stage::Ready);
         let taken = ready.and_then(|it| it.restored);
@@ -169,10 +171,11 @@ impl Restorer {
                  wait until Identity reports it as ready"
             ))
         })?;
-        if !state.is_taken {
-            Standby::tidy(&self.to)?;
+        let was_taken = std::mem::replace(&mut state.is_taken, true);
+        drop(state);
+        if !was_taken {
+            Standby::tidy(&self.to).inspect_err(|_| self.state.lock().is_taken = false)?;
         }
-        state.is_taken = true;
         Ok(restored.bump(BUMP_DEFAULT))
     }
 
@@ -192,6 +195,7 @@ impl Restorer {
             self.changed.wait(&mut state);
         }
         drop(state);
+        let _deleting = self.deleting.lock();
         self.clear()
     }
 
@@ -226,6 +230,8 @@ impl Restorer {
             };
             let generation = state.generation;
             drop(state);
+            // A caller may still be deleting the files of an aborted request.
+            drop(self.deleting.lock());
             Job {
                 restorer: self,
                 generation,
@@ -257,7 +263,7 @@ impl Job<'_> {
         let mut retry = Duration::from_secs(1);
         for polls in 0_u32.. {
             let mut observer = |done, total| update(&mut |it| it.bytes = (done, total));
-            let result = self.attempt(polls.is_multiple_of(POLLS_PER_BASE_CHECK), &mut observer);
+            let result = self.attempt(Standby::is_base_check_due(polls), &mut observer);
             let (stage, restored, message) = self.outcome(result);
             let updated = update(&mut |progress| {
                 if (progress.stage, &progress.message) != (stage, &message) {
@@ -269,7 +275,7 @@ impl Job<'_> {
             let pause = match stage {
                 _ if updated.is_err() => return,
                 Stage::Ready | Stage::Empty => return,
-                Stage::Following => FOLLOW_INTERVAL,
+                Stage::Following => Standby::POLL_INTERVAL,
                 Stage::Running | Stage::Failed => retry,
             };
             retry = (2 * retry).min(RETRY_MAX);
@@ -310,6 +316,22 @@ impl Job<'_> {
         looks_for_bases: bool,
         observer: Observer<'_>,
     ) -> Result<Option<Restored>, Error> {
+        match self.read_archive(looks_for_bases, observer) {
+            // A listing finds nothing at the URL of a snapshot file.
+            Err(Error::Empty(url)) => {
+                let file = self.open()?;
+                let bytes = file.file_bytes()?.ok_or(Error::Empty(url))?;
+                self.import(&file, bytes, observer).map(Some)
+            }
+            result => result,
+        }
+    }
+
+    fn read_archive(
+        &mut self,
+        looks_for_bases: bool,
+        observer: Observer<'_>,
+    ) -> Result<Option<Restored>, Error> {
         let (to, request) = (&self.restorer.to, &self.request);
         if request.wanted.target != Target::End {
             self.restorer.clear()?;
@@ -329,13 +351,7 @@ impl Job<'_> {
                     .poll(&archive, looks_for_bases, observer)
                     .map(|()| None);
             }
-            match standby.catch_up(&archive, observer) {
-                Err(Error::Empty(url)) => {
-                    let bytes = archive.file_bytes()?.ok_or(Error::Empty(url))?;
-                    return self.import(&archive, bytes, observer).map(Some);
-                }
-                caught_up => caught_up?,
-            }
+            standby.catch_up(&archive, observer)?;
         }
         self.standby.take().map(Standby::finish).transpose()
     }
@@ -350,7 +366,15 @@ impl Job<'_> {
         bytes: u64,
         observer: Observer<'_>,
     ) -> Result<Restored, Error> {
-        let to = &self.restorer.to;
+        let (to, request) = (&self.restorer.to, &self.request);
+        let has_target = request.wanted.target != Target::End;
+        if has_target || request.follows {
+            let field = if has_target { "at" } else { "follow" };
+            return Err(Error::Target(format!(
+                "{} is a snapshot file, which has only one state. Remove `{field}`",
+                file.url
+            )));
+        }
         self.restorer.clear()?;
         download(file, bytes, (&*to.disk, DOWNLOAD_FILE), observer)?;
         let imported = (self.restorer.import)(DOWNLOAD_FILE, to);
@@ -361,3 +385,6 @@ impl Job<'_> {
         Ok(restored)
     }
 }
+
+#[cfg(test)]
+mod tests;

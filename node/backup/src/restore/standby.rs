@@ -14,12 +14,14 @@ use quorate_base::env::{OpenMode, read_full};
 use quorate_member::remove_tree;
 use quorate_raft::mark;
 use quorate_storage as storage;
+use std::time::Duration;
 
 /// The directories of the next copy while it is built, and of the last while it is deleted.
 const NEXT_DIR: &str = "restore.new";
 const LAST_DIR: &str = "restore.old";
 const SOURCE_FILE: &str = "SOURCE";
 const SOURCE_BYTES_MAX: usize = 8192;
+const POLLS_PER_BASE_CHECK: u32 = 12;
 
 /// A copy of the end of an archive.
 pub struct Standby {
@@ -30,6 +32,15 @@ pub struct Standby {
 }
 
 impl Standby {
+    /// The pause between two polls.
+    pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+    /// Returns whether the poll with this number should look for a new base or timeline. That
+    /// takes two more requests, so it is done only once a minute.
+    pub fn is_base_check_due(polls: u32) -> bool {
+        polls.is_multiple_of(POLLS_PER_BASE_CHECK)
+    }
+
     /// Resumes the standby of `url` in the directory, if there is one. It contacts no bucket.
     pub fn new(to: Destination, url: String, timeline: Option<String>) -> Self {
         let mut standby = Self {

@@ -1,0 +1,147 @@
+//! Tests of a restorer whose URL names a snapshot file.
+
+use super::{Destination, Progress, Request, Restorer, Stage};
+use crate::plan::{Selector, Target};
+use crate::store::{Access, Location};
+use quorate_base::env::locks::Mutex;
+use quorate_base::env::real::{RealDisk, SystemClock};
+use quorate_base::env::threads::spawn;
+use quorate_base::env::{Disk, File, OpenMode, Space};
+use quorate_kv::Import;
+use quorate_member::RESTORE_DIR;
+use quorate_member::metrics::Metrics;
+use std::io;
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+/// A disk that notes, at each removal, whether the state of a restorer is locked.
+struct Spy {
+    disk: RealDisk,
+    restorer: Mutex<Weak<Restorer>>,
+    was_locked: Mutex<Vec<bool>>,
+}
+
+impl Disk for Spy {
+    fn remove(&self, path: &str) -> io::Result<()> {
+        if let Some(restorer) = self.restorer.lock().upgrade() {
+            let (sender, progress) = mpsc::channel();
+            spawn("identity", move || drop(sender.send(restorer.progress())))?;
+            let is_locked = progress.recv_timeout(Duration::from_secs(10)).is_err();
+            self.was_locked.lock().push(is_locked);
+        }
+        self.disk.remove(path)
+    }
+    fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn File>> {
+        self.disk.open(path, mode)
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+    fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.hard_link(from, to)
+    }
+    fn create_dir(&self, path: &str) -> io::Result<()> {
+        self.disk.create_dir(path)
+    }
+    fn remove_dir(&self, path: &str) -> io::Result<()> {
+        self.disk.remove_dir(path)
+    }
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.disk.list(dir)
+    }
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
+    fn exists(&self, path: &str) -> io::Result<bool> {
+        self.disk.exists(path)
+    }
+    fn space(&self) -> io::Result<Space> {
+        self.disk.space()
+    }
+    fn display(&self, path: &str) -> String {
+        self.disk.display(path)
+    }
+}
+
+struct Node {
+    restorer: Arc<Restorer>,
+    disk: Arc<Spy>,
+    dir: tempfile::TempDir,
+}
+
+impl Node {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("file.db"), "a snapshot").unwrap();
+        let disk = Arc::new(Spy {
+            disk: RealDisk::new(dir.path()),
+            restorer: Mutex::default(),
+            was_locked: Mutex::default(),
+        });
+        let to = Destination::new(disk.clone(), RESTORE_DIR, 1);
+        let import_no_keys = |_: &str, to: &Destination| {
+            let mut import = Import::begin(Arc::clone(&to.disk), to.dir, to.options).unwrap();
+            import.flush().map_err(|error| error.to_string())
+        };
+        let (clock, metrics) = (Arc::new(SystemClock::new()), Arc::new(Metrics::default()));
+        let restorer = Restorer::new(to, import_no_keys, clock, metrics);
+        Self {
+            restorer,
+            disk,
+            dir,
+        }
+    }
+
+    /// Requests the file, and returns the result of the first attempt.
+    fn restore(&self, target: Target, follows: bool) -> Progress {
+        let url = format!("file://{}/file.db", self.dir.path().display());
+        let request = Request {
+            token: format!("{target:?} {follows}"),
+            opener: Location::new(&url, Access::default()).unwrap().opener(),
+            url,
+            wanted: Selector {
+                target,
+                timeline: None,
+            },
+            allows_empty: true,
+            follows,
+            is_forced: false,
+        };
+        self.restorer.request(request).unwrap();
+        loop {
+            match self.restorer.progress().unwrap() {
+                progress if progress.stage != Stage::Running => return progress,
+                _ => std::thread::yield_now(),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_file_is_not_reported_as_empty() {
+    let node = Node::new();
+    for (target, follows, field) in [
+        (Target::Revision(7), false, "at"),
+        (Target::Time(7000), false, "at"),
+        (Target::End, true, "follow"),
+    ] {
+        let Progress { stage, message, .. } = node.restore(target, follows);
+        assert_eq!(stage, Stage::Failed, "{message:?}");
+        let expected = format!("is a snapshot file, which has only one state. Remove `{field}`");
+        assert!(message.as_ref().unwrap().ends_with(&expected), "{message:?}");
+    }
+    assert_eq!(node.restore(Target::End, false).stage, Stage::Ready);
+}
+
+#[test]
+fn the_progress_can_be_read_while_take_deletes_old_copies() {
+    let node = Node::new();
+    let restored = node.restore(Target::End, false).restored.unwrap();
+    let old = node.dir.path().join("restore.old");
+    std::fs::create_dir(&old).unwrap();
+    *node.disk.restorer.lock() = Arc::downgrade(&node.restorer);
+    let position = restored.point.position.to_string();
+    node.restorer.take(&position).unwrap();
+    assert!(!old.exists());
+    assert_eq!(*node.disk.was_locked.lock(), [false]);
+}
