@@ -52,10 +52,21 @@ pub fn remove_on_exit(dir: &Path) {
 /// Ends the process without running destructors, but deletes the registered directories.
 pub fn exit(code: i32) -> ! {
     let dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);
-    // A directory is already gone if its owner was dropped.
-    dirs.iter()
-        .for_each(|dir| drop(std::fs::remove_dir_all(dir)));
+    for dir in dirs.iter() {
+        // The command may still be running. After the rename, it can neither add files nor turn a
+        // half-deleted directory into a data directory.
+        let renamed = dir.with_extension("deleted");
+        let is_renamed = std::fs::rename(dir, &renamed).is_ok();
+        // A directory is already gone if its owner was dropped.
+        drop(std::fs::remove_dir_all(if is_renamed { &renamed } else { dir }));
+    }
     std::process::exit(code)
+}
+
+/// Never returns if another thread is in [`exit`]. A command that has lost its directories fails,
+/// and it must not end the process before they are deleted.
+pub fn yield_to_exit() {
+    drop(TEMPORARY.lock());
 }
 
 /// Listens on a separate thread, because the command's thread can block on the terminal.

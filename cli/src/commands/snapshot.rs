@@ -19,10 +19,11 @@ use std::path::{Path, PathBuf};
 use crate::archive::{self, AccessArgs};
 use crate::client::{Client, needing_root};
 use crate::failure::Failure;
+use crate::interrupt::{self, Stoppable};
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
 use crate::past::When;
-use crate::{interrupt, progress, standby};
+use crate::{progress, standby};
 
 /// A sync of gigabytes would hold up that of a member on the same disk.
 const UNSYNCED_BYTES_MAX: usize = 2 << 20;
@@ -174,7 +175,9 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
             return printer.records(&["SAVED", "SIZE"], vec![row], &json);
         }
         SnapshotCommand::Status(source) => match source.find().await? {
-            Found::File(file, _scratch) => source.read(&file, "Reading", Snapshot::summary)?,
+            Found::File(file, _scratch) => source.read(&file, "Reading", |it| {
+                it.summary().map_err(|error| failed(&source.file, &error))
+            })?,
             Found::Archive(_) => {
                 return Err(Failure::usage(format!(
                     "{} is not a snapshot file. For a backup archive, use `quorate backup list` or \
@@ -183,7 +186,11 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
                 )));
             }
         },
-        SnapshotCommand::Restore(args) => args.restore().await?,
+        SnapshotCommand::Restore(args) => {
+            let restored = args.restore().await;
+            interrupt::yield_to_exit();
+            restored?
+        }
     };
     let Summary {
         revision,
@@ -235,7 +242,7 @@ impl Source {
         &self,
         file: &Path,
         action: &str,
-        work: impl FnOnce(Snapshot) -> Result<Summary, quorate_node::snapshot::Error>,
+        work: impl FnOnce(Snapshot) -> Result<Summary, Failure>,
     ) -> Result<Summary, Failure> {
         if self.skip_hash_check {
             eprintln!(
@@ -244,8 +251,19 @@ impl Source {
             );
         }
         let _spinner = progress::spinner(&format!("{action} the snapshot"));
-        let summary = Snapshot::open(file, !self.skip_hash_check).and_then(work);
-        summary.map_err(|error| failed(&self.file, &error))
+        let snapshot = Snapshot::open(file, !self.skip_hash_check);
+        work(snapshot.map_err(|error| failed(&self.file, &error))?)
+    }
+
+    /// Creates the temporary directories of a restore, which an interrupt deletes too.
+    fn stage(&self, member: &NodeConfig) -> Result<Staging, Failure> {
+        // A signal must not end the process before the directories are registered.
+        let stoppable = Stoppable::begin()?;
+        let staging = Staging::new(member).map_err(|error| failed(&self.file, &error))?;
+        staging.temporary_dirs().for_each(interrupt::remove_on_exit);
+        drop(stoppable);
+        archive::check_interrupt()?;
+        Ok(staging)
     }
 }
 
@@ -264,7 +282,8 @@ impl RestoreArgs {
             }
             Found::File(file, _scratch) => {
                 return source.read(&file, "Restoring", |it| {
-                    it.restore(&member, self.bump_revision)
+                    let restored = it.restore_in(source.stage(&member)?, self.bump_revision);
+                    restored.map_err(|error| failed(&source.file, &error))
                 });
             }
             Found::Archive(_) if source.skip_hash_check => {
@@ -274,8 +293,7 @@ impl RestoreArgs {
             }
             Found::Archive(opener) => opener,
         };
-        let staging = Staging::new(&member).map_err(|error| failed(&source.file, &error))?;
-        staging.temporary_dirs().for_each(interrupt::remove_on_exit);
+        let staging = source.stage(&member)?;
         let to = staging.destination().clone();
         let restored = if self.follow {
             standby::follow(opener, self.timeline, to).await?

@@ -102,7 +102,13 @@ impl Snapshot {
     /// # Errors
     /// Nothing is left behind then.
     pub fn restore(self, member: &NodeConfig, bump: u64) -> Result<Summary, Error> {
-        let (staging, source) = (Staging::new(member)?, format!("{:x?}", self.digest));
+        self.restore_in(Staging::new(member)?, bump)
+    }
+
+    /// Like [`Snapshot::restore`], for the `quorate` binary, which needs to know the directories.
+    #[doc(hidden)]
+    pub fn restore_in(self, staging: Staging, bump: u64) -> Result<Summary, Error> {
+        let source = format!("{:x?}", self.digest);
         self.unpack(staging.destination())?;
         staging.finish(&source, bump)
     }

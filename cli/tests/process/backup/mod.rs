@@ -1,6 +1,7 @@
 //! Tests of continuous backup: real members, a real S3 server, and the commands that restore.
 
 mod fixture;
+mod interrupt;
 mod live;
 mod outage;
 
