@@ -423,7 +423,9 @@ impl Store {
         };
         let said = &body["preconditions"]["uid"];
         assert!(!said.is_null(), "a delete of {} without a uid", path(to));
-        if *said != live["metadata"]["uid"] {
+        let version = &body["preconditions"]["resourceVersion"];
+        let has_changed = !version.is_null() && *version != live["metadata"]["resourceVersion"];
+        if *said != live["metadata"]["uid"] || has_changed {
             return refuse(409, "Conflict");
         }
         let mut live = live.clone();

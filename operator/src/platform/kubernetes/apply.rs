@@ -126,6 +126,8 @@ impl Kubernetes {
                 if asking.is_some() {
                     let members = self.members()?;
                     members.ask_to_stop(&observation.observed, *asking).await?;
+                } else if let Some(version) = live.unready_pods.get(slot) {
+                    return self.stop_unchanged(live, *slot, uid, version).await;
                 }
                 self.stop(live, *slot, uid).await
             }
@@ -158,6 +160,26 @@ impl Kubernetes {
     async fn stop(&self, live: &LiveObjects, slot: Slot, uid: &SlotUid) -> Result<(), Error> {
         let name = live.names.pod(slot);
         delete(&self.pods(), &name, &uid.0, DeleteParams::default()).await
+    }
+
+    /// Deletes a pod unless it has changed. A pass can take seconds when members do not respond,
+    /// and the pod may have become ready since it was read.
+    async fn stop_unchanged(
+        &self,
+        live: &LiveObjects,
+        slot: Slot,
+        uid: &SlotUid,
+        version: &str,
+    ) -> Result<(), Error> {
+        let unchanged = Preconditions {
+            uid: Some(uid.0.clone()),
+            resource_version: Some(version.to_owned()),
+        };
+        let name = live.names.pod(slot);
+        let params = DeleteParams::default().preconditions(unchanged);
+        let doing = format!("{name} cannot be deleted");
+        call(&doing, self.pods().delete(&name, &params)).await?;
+        Ok(())
     }
 
     async fn label(

@@ -67,6 +67,10 @@ pub(super) fn holds(pod: &Pod, claim: &str) -> bool {
     claims.any(|source| source.claim_name == claim)
 }
 
+pub(super) fn is_ready(pod: &Pod) -> bool {
+    condition(pod, "Ready").is_some_and(|(holds, _)| holds)
+}
+
 /// A set owns the pod. One that is being deleted still does, until it has let go of its pods.
 fn is_owned(pod: &Pod) -> bool {
     let owners = pod.metadata.owner_references.iter().flatten();

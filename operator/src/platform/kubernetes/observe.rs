@@ -77,7 +77,7 @@ impl Kubernetes {
         let membership = self.read_membership(&record, &slots, &nodes).await;
         let auth = self.read_auth(&cluster.spec, &membership).await;
         let restore = self.read_restore(&cluster, &record).await;
-        let mut live = LiveObjects::new(names, set, &claims, secrets.ok(), now_s);
+        let mut live = LiveObjects::new(names, set, &claims, &pods, secrets.ok(), now_s);
         let voters = voters(&membership, &stored);
         let mut objects_due = self
             .compare(&cluster, &mut live, (&record, voters, &tls.0), &pods)

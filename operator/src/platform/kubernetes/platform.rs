@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 
 use super::Error;
 use super::clock::{Clock, ReadySince};
 use super::crashes::Crashes;
+use super::lives;
 use super::names::{Names, PodAddresses};
 use super::objects::{Object, Set};
 use super::tls::{AdminCredentials, Secrets};
@@ -53,6 +54,8 @@ pub struct LiveObjects {
     /// The set, if it is ours.
     pub(super) set: Seen<Option<Value>>,
     pub(super) claims: BTreeMap<Slot, PersistentVolumeClaim>,
+    /// The resource version of each pod that was not ready.
+    pub(super) unready_pods: BTreeMap<Slot, String>,
     /// The objects around the set as they are to be.
     pub(super) rendered: Vec<Object>,
     pub(super) rendered_set: Option<Set>,
@@ -69,13 +72,18 @@ impl LiveObjects {
         names: Names,
         set: Seen<Option<Value>>,
         claims: &Seen<BTreeMap<Slot, PersistentVolumeClaim>>,
+        pods: &Seen<BTreeMap<Slot, Pod>>,
         secrets: Option<Secrets>,
         now_s: i64,
     ) -> LiveObjects {
+        let pods = pods.known().into_iter().flatten();
+        let unready = pods.filter(|(_, pod)| !lives::is_ready(pod));
+        let version = |(slot, pod): (&Slot, &Pod)| Some((*slot, pod.resource_version()?));
         LiveObjects {
             names,
             set,
             claims: claims.known().cloned().unwrap_or_default(),
+            unready_pods: unready.filter_map(version).collect(),
             rendered: Vec::new(),
             rendered_set: None,
             around: BTreeMap::new(),

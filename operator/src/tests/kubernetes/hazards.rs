@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::MemberId;
-use crate::plan::Plan;
+use crate::ids::{MemberId, Slot};
+use crate::plan::{Plan, Step};
 use crate::platform::kubernetes::{Error, Kubernetes};
 use crate::reconcile::Platform as _;
 use crate::tests::settings::member_settings;
@@ -268,6 +268,31 @@ async fn late_deletion_does_not_touch_the_next_cluster_of_that_name() {
             before,
             "H32: {step} hit a successor"
         );
+    }
+}
+
+#[tokio::test]
+async fn pod_that_became_ready_during_the_pass_is_not_stopped_without_a_gate() {
+    for becomes_ready in [true, false] {
+        let around = grown(3).await;
+        let set_ready = |status| {
+            let ready = json!({"status": {"conditions": [{"type": "Ready", "status": status}]}});
+            change(&around, "pods", "orders-1", &ready);
+        };
+        set_ready("False");
+        let mut operator = late(&around);
+        let (mut seen, _) = decide(&mut operator).await.expect("there");
+        let (slot, asking) = (Slot(1), None);
+        let lives = &seen.observed.slots.known().expect("pods").lives;
+        let uid = lives[&slot].uid.clone();
+        if becomes_ready {
+            set_ready("True");
+        }
+        let step = Step::StopSlot { slot, uid, asking };
+        let outcome = operator.apply(&mut seen, &step).await;
+        assert_eq!(matches!(outcome, Err(Error::Conflict(_))), becomes_ready);
+        let pod = &around.api.store().all("pods")["orders-1"];
+        assert_eq!(pod["metadata"]["deletionTimestamp"].is_null(), becomes_ready);
     }
 }
 
