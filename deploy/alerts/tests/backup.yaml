@@ -93,6 +93,29 @@ tests:
       - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
         eval_time: 21m
         exp_samples: []
+  - name: the leader changes after 8 minutes of an outage of 20 minutes
+    interval: 1m
+    input_series:
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x40'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0+60x8 0x31'
+      - series: 'quorate_backup_revision{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '70x8 0x31'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '5x40'
+      - series: 'quorate_backup_lag_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x8 30+60x11 3x19'
+      - series: 'quorate_backup_revision{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '0x20 90x19'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="QuorateBackupLagging", cluster="orders"}', value: 1}
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples: []
   - name: a follower holds more than half of its limit
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e7867eb8c87f7fe0. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest fa29c0366fb98d17. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -378,6 +378,9 @@ spec:
           max by (namespace, cluster) (
             quorate_backup_lag_seconds{job="quorate-member"}
               > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
+              or
+            quorate_backup_lag_seconds{job="quorate-member"} > 0
+              and quorate_backup_revision{job="quorate-member"} == 0
           )
         for: 5m
         labels:

@@ -254,11 +254,16 @@ groups:
   # interval is 0 if backup is off.
   - name: quorate-backup
     rules:
+      # A new leader counts the lag from its election. It reports revision 0 until it has reached
+      # the bucket, so an election during an outage does not restart the wait for the threshold.
       - alert: QuorateBackupLagging
         expr: |
           max by (namespace, cluster) (
             quorate_backup_lag_seconds{job="quorate-member"}
               > (quorate_backup_interval_seconds{job="quorate-member"} > 0) + 300
+              or
+            quorate_backup_lag_seconds{job="quorate-member"} > 0
+              and quorate_backup_revision{job="quorate-member"} == 0
           )
         for: 5m
         labels:
