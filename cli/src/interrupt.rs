@@ -58,7 +58,11 @@ pub fn exit(code: i32) -> ! {
         let renamed = dir.with_extension("deleted");
         let is_renamed = std::fs::rename(dir, &renamed).is_ok();
         // A directory is already gone if its owner was dropped.
-        drop(std::fs::remove_dir_all(if is_renamed { &renamed } else { dir }));
+        drop(std::fs::remove_dir_all(if is_renamed {
+            &renamed
+        } else {
+            dir
+        }));
     }
     std::process::exit(code)
 }

@@ -54,7 +54,10 @@ pub fn informers_converge(kube: &Kube) -> Result<()> {
     restore(kube, &url, time.trim(), &backup)?;
     converge("the cached Secrets", &secrets, || cached(kube, SECRETS))?;
     controller_follows_the_earlier_spec(kube, &pods[0].0)?;
-    println!("  converged {:.0} s after the store stopped", seconds_since(began));
+    println!(
+        "  converged {:.0} s after the store stopped",
+        seconds_since(began)
+    );
     ensure!(control_plane()? == processes, "the control plane restarted");
     Ok(())
 }
@@ -134,9 +137,11 @@ fn converge<T: Debug + PartialEq>(
     mut read: impl FnMut() -> Result<T>,
 ) -> Result<()> {
     let mut last = None;
-    let waited = wait::until(what, STEP_MAX, || {
-        matches!(last.insert(read()), Ok(found) if found == wanted)
-    });
+    let waited = wait::until(
+        what,
+        STEP_MAX,
+        || matches!(last.insert(read()), Ok(found) if found == wanted),
+    );
     waited.with_context(|| format!("expected {wanted:?}, but found {last:?}"))
 }
 

@@ -23,7 +23,10 @@ fn an_interrupted_restore_of_a_file_leaves_no_directory() {
         let mut command = sh.command("snapshot restore file.db --data-dir new");
         let mut restore = command.stdout(Stdio::null()).spawn().unwrap();
         while restore.try_wait().unwrap().is_none() {
-            if entries(&sh).iter().any(|it| it.join("data/history").exists()) {
+            if entries(&sh)
+                .iter()
+                .any(|it| it.join("data/history").exists())
+            {
                 kill_process(Pid::from_child(&restore), Signal::INT).unwrap();
                 break;
             }

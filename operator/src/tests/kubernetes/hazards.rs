@@ -292,7 +292,10 @@ async fn pod_that_became_ready_during_the_pass_is_not_stopped_without_a_gate() {
         let outcome = operator.apply(&mut seen, &step).await;
         assert_eq!(matches!(outcome, Err(Error::Conflict(_))), becomes_ready);
         let pod = &around.api.store().all("pods")["orders-1"];
-        assert_eq!(pod["metadata"]["deletionTimestamp"].is_null(), becomes_ready);
+        assert_eq!(
+            pod["metadata"]["deletionTimestamp"].is_null(),
+            becomes_ready
+        );
     }
 }
 

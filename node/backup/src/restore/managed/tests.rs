@@ -24,7 +24,7 @@ struct Spy {
 impl Disk for Spy {
     fn remove(&self, path: &str) -> io::Result<()> {
         if let Some(restorer) = self.restorer.lock().upgrade() {
-            let (sender, progress) = mpsc::channel();
+            let (sender, progress) = mpsc::sync_channel(1);
             spawn("identity", move || drop(sender.send(restorer.progress())))?;
             let is_locked = progress.recv_timeout(Duration::from_secs(10)).is_err();
             self.was_locked.lock().push(is_locked);
@@ -128,7 +128,10 @@ fn a_snapshot_file_is_not_reported_as_empty() {
         let Progress { stage, message, .. } = node.restore(target, follows);
         assert_eq!(stage, Stage::Failed, "{message:?}");
         let expected = format!("is a snapshot file, which has only one state. Remove `{field}`");
-        assert!(message.as_ref().unwrap().ends_with(&expected), "{message:?}");
+        assert!(
+            message.as_ref().unwrap().ends_with(&expected),
+            "{message:?}"
+        );
     }
     assert_eq!(node.restore(Target::End, false).stage, Stage::Ready);
 }
