@@ -18,6 +18,7 @@
 
 use quorate_base::env::{Disk, Space};
 use std::io;
+use std::ops::Range;
 
 /// What no segment, snapshot or rewrite ever takes: small files can be replaced at any time.
 const ALWAYS_FREE_BYTES: u64 = 1 << 20;
@@ -32,6 +33,15 @@ pub const fn segment_bytes_max(total_bytes: u64) -> u64 {
     } else {
         blocks * BLOCK_BYTES
     }
+}
+
+/// A bulk copy syncs after this many bytes. A sync of more would delay the syncs of a write-ahead
+/// log on the same disk, and with them every write.
+pub const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
+
+/// Returns whether a bulk copy must sync after it has written `span` of its file.
+pub const fn is_sync_due(span: Range<u64>) -> bool {
+    span.start / UNSYNCED_BYTES_MAX < span.end / UNSYNCED_BYTES_MAX
 }
 
 /// Applied entries that the log keeps for followers that lag, on a volume of this size.

@@ -20,7 +20,7 @@ use super::segment;
 use super::snapshot::{self, ChunkPlace, Contents, SnapshotFile, SnapshotId, unpack};
 use super::{Installed, Options};
 use crate::error::Error;
-use crate::space::is_short;
+use crate::space::{is_short, is_sync_due};
 use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use quorate_raft::mark;
@@ -155,11 +155,23 @@ impl SnapshotReceiver {
             return Ok(Received::Duplicate);
         }
         let file = self.disk.open(&part.path, OpenMode::Existing);
-        let write = file.and_then(|file| file.write_all_at(bytes, place.offset));
-        write.map_err(|e| aborted(Error::write("write", &part.path)(e)))?;
+        let write = file.and_then(|file| file.write_all_at(bytes, place.offset).map(|()| file));
+        let file = write.map_err(|e| aborted(Error::write("write", &part.path)(e)))?;
         *present = true;
         self.verified = false;
+        let end = place.offset + place.len as u64;
+        let ends_long_file = place.offset > 0 && end == self.contents.files[place.file].len;
+        if is_sync_due(place.offset..end) || ends_long_file {
+            file.sync()
+                .map_err(|error| self.distrust(place.file, error))?;
+        }
         Ok(Received::Stored)
+    }
+
+    /// Deletes all parts after a failed sync, because what was written is unknown now (W6).
+    fn distrust(&self, part: usize, error: io::Error) -> Error {
+        let _ = snapshot::remove_dir(self.disk.as_ref(), &incoming(&self.dir));
+        aborted(Error::write("sync", &self.parts[part].path)(error))
     }
 
     /// Takes all chunks in order and uncompressed; `read` gives the next so many bytes.
@@ -197,15 +209,11 @@ impl SnapshotReceiver {
 
     fn verify_part(&mut self, at: usize, beat: Beat<'_>) -> Result<(), Error> {
         let described = &self.contents.files[at];
+        let path = &self.parts[at].path;
+        let file = self.disk.open(path, OpenMode::ReadOnly);
+        let file = file.map_err(Error::read(path))?;
+        file.sync_all().map_err(|error| self.distrust(at, error))?;
         let part = &mut self.parts[at];
-        let file = self.disk.open(&part.path, OpenMode::ReadOnly);
-        let file = file.map_err(Error::read(&part.path))?;
-        if let Err(source) = file.sync_all() {
-            // What was written is unknown now (W6): no part of this try is trusted again.
-            let error = aborted(Error::write("sync", &part.path)(source));
-            let _ = snapshot::remove_dir(self.disk.as_ref(), &incoming(&self.dir));
-            return Err(error);
-        }
         file.drop_cache(0, 0).map_err(Error::read(&part.path))?;
         let present = present_chunks(file.as_ref(), &part.path, described, beat)?;
         if let Some(lost) = present.iter().position(|present| !present) {

@@ -13,6 +13,7 @@ use super::seal;
 use super::segment::{self, HEADER_BYTES};
 use super::shared::{Row, RowName, Shared};
 use crate::error::Error;
+use crate::space::is_sync_due;
 use quorate_base::env::{File, OpenMode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -325,6 +326,9 @@ impl Output {
             let write = self.file.write_all_at(&self.buffer, at);
             write.map_err(Error::write("write", &self.path))?;
             self.buffer.clear();
+            if is_sync_due(at..self.end) {
+                self.file.sync().map_err(Error::write("sync", &self.path))?;
+            }
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::segment::{self, HEADER_BYTES};
 use super::shared::Shared;
 use super::{receive, recover};
 use crate::error::Error;
-use crate::space::has_room;
+use crate::space::{has_room, is_sync_due};
 use bytes::Bytes;
 use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
@@ -363,6 +363,9 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
         let read = read.map_err(Error::read(&path))?;
         file.write_all_at(&buffer[..read], offset)
             .map_err(|e| aborted(e, "write", &path))?;
+        if is_sync_due(offset..offset + want as u64) {
+            file.sync().map_err(|e| aborted(e, "sync", &path))?;
+        }
         offset += want as u64;
     }
     // Sealing verifies every record, and so the copy.

@@ -5,8 +5,9 @@ use super::harness::{DIR, Machine, filled, small};
 use crate::revision_log::receive::Received;
 use crate::revision_log::snapshot::{Contents, id_of};
 use crate::revision_log::{Error, Options, Snapshot, SnapshotId, SnapshotReceiver};
+use crate::space::UNSYNCED_BYTES_MAX;
 use quorate_base::checksum::crc32c;
-use quorate_base::env::sim::{Loss, SimDisk};
+use quorate_base::env::sim::{Fault, Loss, SimDisk};
 
 /// A log of several chunks, and a snapshot of it.
 fn large(disk: &SimDisk) -> (Machine, Snapshot) {
@@ -169,13 +170,15 @@ fn d09_a_transfer_goes_on_after_a_restart_with_what_survived() {
     let missing: Vec<u32> = receiver.missing().collect();
     assert_eq!(missing.len(), snapshot.chunk_count() as usize - 3);
     assert!(![0, 3, 5].iter().any(|number| missing.contains(number)));
-    send(&mut receiver, &snapshot, &missing[1..]);
+    // The first chunk of a file is not synced until the second one arrives.
+    send(&mut receiver, &snapshot, &[4]);
     drop(receiver);
     target.lose_power(Loss::Torn);
     let mut receiver = begin(&target, &snapshot);
-    assert!(
-        receiver.missing().count() > 1,
-        "torn chunks do not count as there"
+    assert_eq!(
+        Vec::from_iter(receiver.missing()),
+        missing,
+        "a torn chunk does not count as there"
     );
     send_missing(&mut receiver, &snapshot);
     receiver.install(&small()).unwrap();
@@ -183,6 +186,34 @@ fn d09_a_transfer_goes_on_after_a_restart_with_what_survived() {
         Machine::open(&target).unwrap().index.plain(),
         machine.index.plain()
     );
+}
+
+#[test]
+fn a_receiver_syncs_as_the_chunks_arrive() {
+    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let (_machine, snapshot) = large(&source);
+    let mut receiver = begin(&target, &snapshot);
+    for number in 0..snapshot.chunk_count() {
+        send(&mut receiver, &snapshot, &[number]);
+        let unsynced = |path: &String| {
+            target.bytes(path).len() - target.durable(path).map_or(0, |bytes| bytes.len())
+        };
+        let bytes: usize = target.files().iter().map(unsynced).sum();
+        assert!(bytes as u64 <= UNSYNCED_BYTES_MAX, "{bytes} after {number}");
+    }
+}
+
+#[test]
+fn a_failed_sync_discards_everything_that_has_arrived() {
+    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let (_machine, snapshot) = large(&source);
+    let mut receiver = begin(&target, &snapshot);
+    send(&mut receiver, &snapshot, &[0]);
+    target.inject(Fault::SyncFails);
+    let written = receiver.write_chunk(snapshot.id(), 1, &snapshot.chunk(1, false).unwrap());
+    assert!(matches!(written, Err(Error::Aborted { .. })), "{written:?}");
+    let missing = begin(&target, &snapshot).missing().count();
+    assert_eq!(missing, snapshot.chunk_count() as usize);
 }
 
 #[test]
