@@ -51,6 +51,10 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
 }
 
 fn run(config: NodeConfig, log: &LogConfig) -> Result<ExitCode, Failure> {
+    // Huge pages double a member's memory under load, and zeroing them costs as much as they save.
+    // A sandbox may deny this call, which only costs that memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     logging::init(log)
         .map_err(|error| Failure::refused(format!("cannot open the log: {error}")))?;
     // The member has threads of its own for everything that costs time; this one waits for signals.
