@@ -71,22 +71,28 @@ impl Driver {
         if counts.reads > 0 {
             member.read_batch.observe(counts.reads as f64);
         }
-        member.leases_expired.inc_by(counts.leases_expired);
-        member.proposals_failed.inc_by(counts.proposals_failed);
-        member.read_indexes_failed.inc_by(counts.reads_dropped);
-        member.slow_read_indexes.inc_by(counts.slow_reads);
-        member.learner_promote_successes.inc_by(counts.promoted);
         for why in counts.promotes_refused {
             let refused = &member.learner_promote_failures;
             refused.with_label_values(&[why]).inc();
         }
-        member.campaigns.inc_by(counts.campaigns);
-        member.messages_sent.inc_by(counts.sent);
-        member.messages_received.inc_by(counts.received);
-        member.messages_dropped.inc_by(counts.dropped);
         let storage = &self.metrics.storage;
         storage.history_damaged.set(counts.history_damaged.into());
-        storage.history_replaced.inc_by(counts.history_replaced);
+        let increments = [
+            (&member.leases_expired, counts.leases_expired),
+            (&member.proposals_failed, counts.proposals_failed),
+            (&member.read_indexes_failed, counts.reads_dropped),
+            (&member.slow_read_indexes, counts.slow_reads),
+            (&member.learner_promote_successes, counts.promoted),
+            (&member.campaigns, counts.campaigns),
+            (&member.messages_sent, counts.sent),
+            (&member.messages_received, counts.received),
+            (&member.messages_dropped, counts.dropped),
+            (&storage.history_replaced, counts.history_replaced),
+        ];
+        // Most are zero, and each counter is on a cache line that another thread wrote last.
+        for (counter, count) in increments.into_iter().filter(|(_, count)| *count > 0) {
+            counter.inc_by(count);
+        }
         let unsynced = self.core.store().log().tail_bytes();
         storage.history_unsynced_bytes.set(as_gauge(unsynced));
     }

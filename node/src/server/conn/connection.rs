@@ -123,7 +123,7 @@ impl Connection {
             None => Cow::Borrowed(&self.client),
             Some(token) => {
                 let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
-                Cow::Owned(self.client.with_token(token).await)
+                Cow::Owned(Box::pin(self.client.with_token(token)).await)
             }
         };
         if metadata.contains_key(READ_ONLY_NAME) {
@@ -510,6 +510,15 @@ fn data_frame(piece: Bytes) -> Result<Frame<Bytes>, Infallible> {
 mod tests {
     use super::*;
     use tokio::io::AsyncWriteExt;
+
+    /// Every request copies this future twice, so rare branches must be boxed.
+    #[test]
+    fn the_future_of_a_request_stays_small() {
+        fn bytes<A, B, C, F>(_: impl Fn(A, B, C) -> F) -> usize {
+            size_of::<F>()
+        }
+        assert!(bytes(exchange) <= 4096, "{} bytes", bytes(exchange));
+    }
 
     async fn sniffed(pieces: &[&[u8]]) -> io::Result<(Protocol, Bytes)> {
         let (mut client, mut server) = tokio::io::duplex(64);

@@ -61,14 +61,15 @@ pub async fn answer(
             encode(&convert::txn_result(result, header(revision)))
         }
         Rpc::Compact => {
-            let header = header(call.compact(compaction(&decode(message)?)).await?);
+            let compacted = Box::pin(call.compact(compaction(&decode(message)?)));
+            let header = header(compacted.await?);
             encode(&pb::CompactionResponse { header })
         }
         Rpc::MemberAdd
         | Rpc::MemberRemove
         | Rpc::MemberUpdate
         | Rpc::MemberList
-        | Rpc::MemberPromote => cluster(service, call, rpc, message).await,
+        | Rpc::MemberPromote => Box::pin(cluster(service, call, rpc, message)).await,
         Rpc::LeaseGrant | Rpc::LeaseRevoke | Rpc::LeaseTimeToLive | Rpc::LeaseLeases => {
             Box::pin(lease(service, call, rpc, message)).await
         }
@@ -83,7 +84,7 @@ pub async fn answer(
         | Rpc::HashKv
         | Rpc::MoveLeader
         | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
-        Rpc::RevisionAt | Rpc::Changes => provenance(service, call, rpc, message).await,
+        Rpc::RevisionAt | Rpc::Changes => Box::pin(provenance(service, call, rpc, message)).await,
         Rpc::Versions => Box::pin(upgrade::versions(call, message)).await,
         Rpc::RaiseFeatureLevel => Box::pin(upgrade::raise_feature_level(call, message)).await,
         Rpc::BackupStatus | Rpc::BackupWait | Rpc::BackupKeep => {

@@ -114,7 +114,7 @@ impl Share {
     /// Reserves memory, and waits for it if necessary. Returns `None` after a timeout.
     pub(crate) async fn wait(self: &Arc<Self>, bytes: usize) -> Option<Held> {
         let mut held = self.nothing();
-        held.grow_while(self.capped(bytes), || true)
+        Box::pin(held.grow_while(self.capped(bytes), || true))
             .await
             .then_some(held)
     }
