@@ -38,9 +38,10 @@ pub struct Measured {
 }
 
 impl Stage<'_> {
-    /// Returns whether `--only` selects the workload with this name.
+    /// Returns whether `--only` and `--skip` select the workload with this name.
     pub fn selects(&self, name: &str) -> bool {
-        name.contains(&self.options.only)
+        let is_skipped = self.options.skip.iter().any(|it| name.starts_with(it));
+        name.contains(&self.options.only) && !is_skipped
     }
 
     /// Multiplies a count by `--scale`. The result is at least `least`.

@@ -40,6 +40,9 @@ pub struct Options {
     /// Run only the workloads and trials whose name contains this text.
     #[arg(long, default_value = "")]
     only: String,
+    /// Leave out the workloads and trials whose name starts with this text. Can be repeated.
+    #[arg(long, value_name = "TEXT")]
+    skip: Vec<String>,
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
