@@ -1,12 +1,16 @@
-//! Finds out whether a peer's process has exited, after its connection has closed.
+//! Finds out whether the leader's process has exited.
 //!
 //! A closed connection alone proves little, because a firewall or a proxy can reset it. The kernel
 //! of a host on which the process has exited also refuses new connections. A host that is down or
 //! unreachable does neither, so only the election timeout detects it.
 
 use super::dialer::{ConnectError, Dialer, query_membership};
+use super::{Hello, Links, Sink};
 use crate::peer::HelloRefusal;
+use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
+use quorate_base::incarnation::PeerIncarnation;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -14,8 +18,31 @@ use std::time::Duration;
 /// probe. The probe is repeated after each of these pauses.
 const PAUSES_MS: [u64; 5] = [0, 1, 4, 16, 64];
 
+/// The incarnation in which each peer last opened a connection for messages.
+#[derive(Default)]
+pub(super) struct Restarts(Mutex<BTreeMap<u64, PeerIncarnation>>);
+
+impl Restarts {
+    /// Reports a leader that restarted too quickly for [`check_port`] to find its port closed.
+    /// Every member starts as a follower.
+    pub fn check(&self, sink: &dyn Sink, hello: &Hello) {
+        let before = self.0.lock().insert(hello.from, hello.life);
+        if before.is_some_and(|it| it != hello.life) && sink.leads(hello.from) {
+            sink.leader_down(hello.from);
+        }
+    }
+}
+
+/// Reports a leader whose connection has closed because its process has exited.
+pub(super) fn check_port(sink: &dyn Sink, dialer: &Dialer, links: &Links, peer: u64) {
+    let link = links.lock().get(&peer).cloned();
+    if link.is_some_and(|link| sink.leads(peer) && is_down(dialer, &link.urls())) {
+        sink.leader_down(peer);
+    }
+}
+
 /// Returns whether there is evidence that no member runs at these peer URLs.
-pub(super) fn is_down(dialer: &Dialer, urls: &[String]) -> bool {
+fn is_down(dialer: &Dialer, urls: &[String]) -> bool {
     let attempt = |pause_ms| {
         sleep(Duration::from_millis(pause_ms));
         query_membership(dialer, urls).map_or_else(|error| judge(&error), |_| Some(false))

@@ -21,7 +21,6 @@ use quorate_base::codec::DecodeError;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::env::{Listener, Socket};
-use quorate_base::incarnation::PeerIncarnation;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{Shutdown, SocketAddr};
@@ -91,8 +90,7 @@ struct Shared {
     next: AtomicU64,
     /// Open connections by number, the oldest first.
     open: Mutex<BTreeMap<u64, Open>>,
-    /// The incarnation in which each peer last opened a connection for messages.
-    incarnations: Mutex<BTreeMap<u64, PeerIncarnation>>,
+    restarts: probe::Restarts,
     /// A snapshot is arriving, or not installed yet.
     receiving: Arc<AtomicBool>,
 }
@@ -129,7 +127,7 @@ impl Acceptor {
             unfinished: AtomicUsize::new(0),
             next: AtomicU64::new(0),
             open: Mutex::new(BTreeMap::new()),
-            incarnations: Mutex::default(),
+            restarts: probe::Restarts::default(),
             receiving: Arc::default(),
         });
         let mut addresses = Vec::new();
@@ -330,7 +328,7 @@ fn serve(
         }
         Purpose::Messages => {
             replace(shared, number, hello.from);
-            check_restart(shared, &hello);
+            shared.restarts.check(&*shared.sink, &hello);
             shared.sink.connected(hello.from, &hello.peer_urls);
             let link = shared.links.lock().get(&hello.from).cloned();
             if let Some(link) = link {
@@ -339,29 +337,11 @@ fn serve(
             socket.set_read_timeout(FRAME_LOOK)?;
             let ended = receive(shared, &local, hello.from, &mut reader);
             socket.shutdown(Shutdown::Both);
-            check_leader(shared, hello.from);
+            if !shared.stopping.load(Ordering::Acquire) {
+                probe::check_port(&*shared.sink, &shared.dialer, &shared.links, hello.from);
+            }
             ended
         }
-    }
-}
-
-/// Reports a leader that was restarted too quickly for [`check_leader`] to find its port closed.
-/// Every member starts as a follower.
-fn check_restart(shared: &Shared, hello: &Hello) {
-    let before = shared.incarnations.lock().insert(hello.from, hello.life);
-    if before.is_some_and(|it| it != hello.life) && shared.sink.leads(hello.from) {
-        shared.sink.leader_down(hello.from);
-    }
-}
-
-/// Reports a leader whose connection has closed because its process has exited.
-fn check_leader(shared: &Shared, peer: u64) {
-    if shared.stopping.load(Ordering::Acquire) || !shared.sink.leads(peer) {
-        return;
-    }
-    let link = shared.links.lock().get(&peer).cloned();
-    if link.is_some_and(|link| probe::is_down(&shared.dialer, &link.urls())) {
-        shared.sink.leader_down(peer);
     }
 }
 

@@ -51,7 +51,7 @@ impl Heads {
         self.len -= 1;
     }
 
-    /// Returns the positions at which `key` can be. Earlier keys are smaller, and later ones larger.
+    /// Returns the possible positions of `key`. Earlier keys are smaller, and later ones larger.
     pub fn narrow<'a>(&self, key: &[u8], key_at: impl Fn(usize) -> &'a [u8]) -> Range<usize> {
         let Some(last) = self.len.checked_sub(1) else {
             return 0..0;
