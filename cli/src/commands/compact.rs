@@ -16,7 +16,7 @@ use crate::output::{Printer, header};
 #[command(after_help = "\
 Examples:
   quorate compact 1000               discard the history before revision 1000
-  quorate compact 1000 --physical    also wait until the old revisions are removed
+  quorate compact 1000 --physical    also wait until the history is removed
 
 The latest value of every key is kept. Reads at an earlier revision fail after the compaction.")]
 pub struct CompactArgs {
