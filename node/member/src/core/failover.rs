@@ -92,7 +92,7 @@ impl Core {
         mark!("failover: the leader is down");
         tracing::warn!(
             leader = %MemberId(peer),
-            "the leader refuses connections or has restarted; starting an election"
+            "the leader's process has probably exited; electing a new leader without a timeout"
         );
         let is_before =
             |id: &MemberId| id.0 < self.id() && id.0 != peer && self.connected.contains_key(&id.0);

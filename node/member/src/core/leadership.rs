@@ -132,7 +132,10 @@ impl Core {
             return false;
         };
         match self.raft.transfer_leadership(to, &mut self.out) {
-            Ok(()) => true,
+            Ok(()) => {
+                tracing::info!(%to, "transferring leadership");
+                true
+            }
             Err(error) => {
                 tracing::warn!(%error, "cannot transfer leadership");
                 false

@@ -48,7 +48,7 @@ impl fmt::Display for HelloRefusal {
             Self::OtherDirectory => "the member ID belongs to another data directory",
             Self::Unconfirmed => "the member's identity could not be confirmed at its peer URL",
             Self::Removed => "the member was removed from the cluster",
-            Self::NotReady => "it has not joined a cluster yet, or is stopping",
+            Self::NotReady => "it is starting or stopping, or has not joined a cluster yet",
             Self::Version => "the two members have no peer protocol version in common",
             Self::FeatureLevel(_) => "the cluster's feature level is not supported",
             Self::Busy => "it is busy with a snapshot, or cannot write to its disk",
