@@ -27,6 +27,8 @@ pub fn flap(world: &World, tape: &mut Tape) {
         let leader = leader(world).filter(|_| tape.chance(700));
         let victim = leader.unwrap_or_else(|| Arc::clone(world.any_machine(tape)));
         let (side, rejects) = (tape.below(1 << world.machines.len()), tape.chance(600));
+        // A machine always reaches itself.
+        let side = side & !(1 << victim.number);
         let is_inside = |it: &&Arc<Machine>| (side >> it.number) & 1 == 1;
         for _ in 0..tape.between(1, 10) {
             for other in world.machines.iter().filter(is_inside) {
@@ -62,6 +64,8 @@ fn leader(world: &World) -> Option<Arc<Machine>> {
 /// Breaks the link to one follower, which must not depose the leader. Then kills the leader, which
 /// must be replaced before the election timeout.
 pub fn drill(world: &Arc<World>) -> Result<(), Violation> {
+    // After a flipped bit in a frame's length, a quiet link delivers nothing for up to a minute.
+    world.network.reset();
     world.run_for(SETTLE_MS)?;
     let voters = world.voters();
     // A member that finds old damage transfers leadership, or is briefly unable to vote.
