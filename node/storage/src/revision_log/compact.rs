@@ -262,9 +262,10 @@ impl Compactor {
                 len,
                 compacted_at: run.compacted,
             };
-            manifest.segments.splice(range, keep.then_some(listed));
-            manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
-            manifest.write(shared.disk.as_ref(), &shared.dir)?;
+            manifest.update(shared.disk.as_ref(), &shared.dir, |manifest| {
+                manifest.segments.splice(range, keep.then_some(listed));
+                manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
+            })?;
             let mut view = shared.view.write();
             // From here on the new one takes room, and they do not.
             ids.iter()

@@ -173,27 +173,28 @@ impl Flush {
         let file = segment::create(disk, &new_path, next, nonce)?;
         disk.sync_dir(&shared.dir)
             .map_err(Error::write("sync", &shared.dir))?;
-        {
-            let mut manifest = shared.manifest.lock();
-            let sealed = manifest
-                .segments
-                .last_mut()
-                .expect("the active segment is listed");
-            assert!(
-                sealed.id == self.id,
-                "the manifest ends with segment {}",
-                sealed.id
-            );
-            sealed.len = len;
-            manifest.segments.push(Listed {
-                id: next,
-                nonce,
-                len: 0,
-                compacted_at: 0,
-            });
-            manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
-            manifest.write(disk, &shared.dir)?;
-        }
+        shared
+            .manifest
+            .lock()
+            .update(disk, &shared.dir, |manifest| {
+                let sealed = manifest
+                    .segments
+                    .last_mut()
+                    .expect("the active segment is listed");
+                assert!(
+                    sealed.id == self.id,
+                    "the manifest ends with segment {}",
+                    sealed.id
+                );
+                sealed.len = len;
+                manifest.segments.push(Listed {
+                    id: next,
+                    nonce,
+                    len: 0,
+                    compacted_at: 0,
+                });
+                manifest.next_segment = shared.next_segment.load(Ordering::Acquire);
+            })?;
         shared.view.read().segments[&self.id]
             .len
             .store(len, Ordering::Release);

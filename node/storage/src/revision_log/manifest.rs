@@ -63,6 +63,21 @@ impl Manifest {
         replace_file(disk, dir, "MANIFEST", &self.encode())
     }
 
+    /// Applies `change` and writes the result. After an error, `self` is unchanged, because readers
+    /// keep using the list until the member has stopped.
+    pub fn update(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &str,
+        change: impl FnOnce(&mut Self),
+    ) -> Result<(), Error> {
+        let mut changed = self.clone();
+        change(&mut changed);
+        changed.write(disk, dir)?;
+        *self = changed;
+        Ok(())
+    }
+
     fn encode(&self) -> Vec<u8> {
         let (mark, meta) = match &self.installed {
             Some(installed) => (installed.mark, installed.meta.as_slice()),

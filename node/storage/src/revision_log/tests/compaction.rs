@@ -1,8 +1,10 @@
 //! Tests which records compaction drops and keeps, and that it does not affect readers.
 
 use super::harness::{DIR, Machine, small};
-use crate::revision_log::{Compacted, Error, MetaKind, Options};
+use crate::revision_log::{Compacted, Error, Fed, MetaKind, Options};
 use quorate_base::env::sim::{Loss, SimDisk};
+use quorate_raft::LogIndex;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -233,6 +235,38 @@ fn no_space_for_the_new_segment_changes_nothing() {
     machine.check_values();
     machine.compact_fully().unwrap();
     machine.check_values();
+}
+
+#[test]
+fn readers_go_on_after_a_write_fails_at_any_point_of_a_compaction() {
+    let mut has_stopped_the_log = false;
+    for operations in 0.. {
+        let disk = SimDisk::new(0);
+        let mut machine = Machine::open(&disk).unwrap();
+        churn(&mut machine, 20);
+        machine.compact(machine.revision - 10);
+        machine.mark();
+        machine.flush().unwrap();
+        disk.stop_after(operations);
+        let Err(error) = machine.compact_fully() else {
+            break;
+        };
+        disk.go_on();
+        has_stopped_the_log |= matches!(error, Error::Stopped { .. });
+
+        let reader = machine.log.reader();
+        let start = reader.seek(LogIndex(0)).unwrap().unwrap();
+        let mut last = start;
+        let fed = reader.feed(start, &mut |fed| {
+            if let Fed::Mark(place) = fed {
+                last = place;
+            }
+            ControlFlow::Continue(())
+        });
+        assert!(fed.unwrap());
+        assert_eq!(last.mark, reader.durable().0, "after {operations}");
+    }
+    assert!(has_stopped_the_log);
 }
 
 #[test]
