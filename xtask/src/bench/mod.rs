@@ -94,19 +94,24 @@ pub fn run(options: &Options) -> Result<()> {
     let _ = std::fs::remove_dir_all(stage.dir);
     report.print_verdicts();
     if options.publish {
+        // A failed trial must not lose the results of the hour before it.
         print!("{}", publish::tables(&report.rows));
-    }
-    measured?;
-    if options.publish {
-        let chart = chart::draw(&report.rows, &machine);
-        let chart =
-            chart.context("there is no chart, because no selected workload runs on etcd")?;
-        std::fs::write(shell::root().join(chart::PATH), chart)?;
-        println!("\nwrote {}", chart::PATH);
+        let drawn = draw_chart(&report, &machine);
+        measured.and(drawn)?;
+    } else {
+        measured?;
     }
     if options.check && !report.missed.is_empty() {
         bail!("{} goals were missed", report.missed.len());
     }
+    Ok(())
+}
+
+fn draw_chart(report: &Report, machine: &str) -> Result<()> {
+    let chart = chart::draw(&report.rows, machine)
+        .context("there is no chart, because no selected workload runs on etcd")?;
+    std::fs::write(shell::root().join(chart::PATH), chart)?;
+    println!("\nwrote {}", chart::PATH);
     Ok(())
 }
 

@@ -24,7 +24,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 )
 
 var (
@@ -319,27 +321,49 @@ func keepAlive() {
 	m.end()
 }
 
+// retried repeats a call that an overloaded server has timed out or rejected, for up to a minute.
+func retried[T any](call func() (T, error)) T {
+	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		response, err := call()
+		code := status.Code(err)
+		isOverloaded := code == codes.Unavailable || code == codes.ResourceExhausted
+		if !isOverloaded || time.Since(start) > time.Minute {
+			return must(response, err)
+		}
+	}
+}
+
 // Leases with a key each end within one second. Reports the puts made meanwhile, and the time from
 // the start of that second until no such key is left.
 func expire() {
 	second, leased := time.Now().Add(*duration), *prefix
+	send := func(client int, request *pb.PutRequest) {
+		retried(func() (*pb.PutResponse, error) { return kv(client).Put(ctx, request) })
+	}
 	times(*keys, func(client, n int) {
-		ttl := time.Until(second).Seconds()
-		if ttl < 3 {
-			log.Fatalf("only %d leases could be granted in time", n)
-		}
-		must(kv(client).Put(ctx, &pb.PutRequest{Key: key(n), Lease: grant(client, ttl)}))
+		lease := retried(func() (*pb.LeaseGrantResponse, error) {
+			ttl := time.Until(second).Seconds()
+			if ttl < 3 {
+				log.Fatalf("only %d leases could be granted in time", n)
+			}
+			request := &pb.LeaseGrantRequest{TTL: int64(math.Ceil(ttl))}
+			return pb.NewLeaseClient(connection(client)).LeaseGrant(ctx, request)
+		})
+		send(client, &pb.PutRequest{Key: key(n), Lease: lease.ID})
 	})
 	all := &pb.RangeRequest{Key: []byte(leased), RangeEnd: behindKeys(), CountOnly: true}
+	count := func() int64 {
+		return retried(func() (*pb.RangeResponse, error) { return kv(0).Range(ctx, all) }).Count
+	}
 	time.Sleep(time.Until(second) - time.Second)
-	if left := must(kv(0).Range(ctx, all)).Count; left != int64(*keys) {
+	if left := count(); left != int64(*keys) {
 		log.Fatalf("%d leases have ended early", int64(*keys)-left)
 	}
 	time.Sleep(time.Until(second))
 	m := begin()
 	var isOver atomic.Bool
 	go func() {
-		for must(kv(0).Range(ctx, all)).Count > 0 {
+		for count() > 0 {
 			time.Sleep(200 * time.Millisecond)
 		}
 		isOver.Store(true)
@@ -348,7 +372,7 @@ func expire() {
 	while(func(int) bool { return !isOver.Load() }, func(client, n int) {
 		due := m.due(n)
 		time.Sleep(time.Until(due))
-		putOne(client, n)
+		send(client, &pb.PutRequest{Key: key(n), Value: value()})
 		m.add(time.Since(due))
 	})
 	m.endAfter(time.Since(second))
