@@ -17,6 +17,7 @@ use crate::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::etcdserverpb::watch_client::WatchClient;
 use crate::history::v1::history_client::HistoryClient;
 use crate::inspect::v1::inspect_client::InspectClient;
+use crate::keyspace::v1::keyspaces_client::KeyspacesClient;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::tls::{ClientTls, Material, reason};
 use crate::upgrade::v1::upgrade_client::UpgradeClient;
@@ -325,18 +326,24 @@ stubs! {
     inspect: InspectClient,
     upgrade: UpgradeClient,
     backup: BackupClient,
+    keyspaces: KeyspacesClient,
 }
 
 pub fn admin(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel)
 }
 
+/// The error for the clients of a suspended keyspace. Its code is `Unavailable`, but the request
+/// had no effect.
+pub const SUSPENDED_MESSAGE: &str =
+    "quorate: this keyspace is suspended; ask the cluster's administrator to resume it";
+
 /// Whether a call that ended so may have been carried out. Members answer Unavailable,
 /// DeadlineExceeded or Canceled when they cannot tell; the transport adds Unknown and Internal
 /// for a connection that broke.
 pub fn may_have_happened(status: &Status) -> bool {
     // etcd's code for a change of the membership that was refused before it began.
-    if status.message() == "etcdserver: unhealthy cluster" {
+    if ["etcdserver: unhealthy cluster", SUSPENDED_MESSAGE].contains(&status.message()) {
         return false;
     }
     match status.code() {

@@ -77,6 +77,14 @@ pub mod history {
     }
 }
 
+/// Keyspaces, which confine clients to their own keys, leases and limits.
+pub mod keyspace {
+    /// Version 1 of it, `quorate.keyspace.v1`.
+    pub mod v1 {
+        include!("gen/quorate.keyspace.v1.rs");
+    }
+}
+
 /// The versions of the members, and the feature level.
 pub mod upgrade {
     /// Version 1 of it, `quorate.upgrade.v1`.

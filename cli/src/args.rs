@@ -55,7 +55,7 @@ const GROUPS: [(&str, &str); 9] = [
         "Backup and Migration",
         "backup snapshot export import sync migrate",
     ),
-    ("Authentication", "auth user role"),
+    ("Authentication", "auth user role keyspace"),
     (
         "Cluster Management",
         "member move-leader feature-level alarm defrag",
@@ -120,6 +120,8 @@ pub enum Command {
     Role(commands::auth::RoleArgs),
     /// Enable or disable authentication.
     Auth(commands::auth::AuthArgs),
+    /// Manage keyspaces, which give tenants separate stores.
+    Keyspace(commands::keyspace::KeyspaceArgs),
     /// List, add, promote, update and remove members.
     Member(commands::member::MemberArgs),
     /// Transfer leadership to another voting member.

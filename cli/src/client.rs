@@ -324,15 +324,16 @@ fn refusal(what: &str, endpoint: String, status: &Status) -> Failure {
 
 /// For a request that only the root role may send: replaces the hint to check key permissions.
 pub fn needing_root(failure: Failure) -> Failure {
-    let hint = "This command needs the root role. Log in with --user as a user who has that role.";
+    let hint = "This command needs the root role. Log in with --user as a user who has that role \
+                and is not a client of a keyspace.";
     match failure {
         Failure::Refused(text) => Failure::Refused(text.replace(CHECK_PERMISSIONS, hint)),
         other => other,
     }
 }
 
-const CHECK_PERMISSIONS: &str =
-    "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`.";
+const CHECK_PERMISSIONS: &str = "Check the user's permissions with `quorate user get NAME` and `quorate role get ROLE`. \
+     A client of a keyspace cannot run administrative commands.";
 const SPLIT_REQUEST: &str = "Split the request, or raise --max-request-bytes on the members.";
 
 /// A fixed part of each of etcd's error texts, and what to do about that error.
@@ -348,13 +349,15 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "database space exceeded",
         "Writes are rejected until space is freed. `quorate status` shows whether the quota or a \
-         disk is full. If it reports an alarm, run `quorate alarm disarm` after you free space.",
+         disk is full. If it reports an alarm, run `quorate alarm disarm` after you free space. \
+         In a keyspace, delete keys or ask for a larger quota.",
     ),
     ("request is too large", SPLIT_REQUEST),
     ("message larger than max", SPLIT_REQUEST),
     (
         "too many requests",
-        "The cluster is overloaded, and nothing was changed. Try again shortly.",
+        "The cluster is overloaded, or your keyspace is at its rate limit. Nothing was changed. \
+         Try again shortly.",
     ),
     (
         "duplicate key given",

@@ -176,6 +176,7 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
         Command::Auth(args) => block_on(auth::run(args, &common)),
         Command::Member(args) => block_on(member::run(args, &common)),
         Command::MoveLeader(args) => block_on(move_leader::run(&args, &common)),
+        Command::Keyspace(args) => block_on(commands::keyspace::run(args, &common)),
         Command::FeatureLevel(args) => block_on(commands::feature_level::run(&args, &common)),
         Command::Status(args) | Command::Endpoint(EndpointCommand::Status(args)) => {
             block_on(status::run(&args, &common))

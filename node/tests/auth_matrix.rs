@@ -27,7 +27,7 @@ const DENIED: &str = "permission denied";
 /// Whatever they are sent with.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
     Children Search Leases Claims Rights Overview Versions";
-const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep \
+const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep List Set Remove \
     Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";
@@ -214,7 +214,7 @@ async fn over_grpc(
 }
 
 /// The first line of the body.
-fn over_http(member: &Lone, route: &str, body: &Value, token: Option<&str>) -> String {
+pub fn over_http(member: &Lone, route: &str, body: &Value, token: Option<&str>) -> String {
     let header = token
         .map(|it| format!("\r\nAuthorization: {it}"))
         .unwrap_or_default();

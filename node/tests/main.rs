@@ -5,6 +5,7 @@ mod auth_matrix;
 mod auto_compaction;
 mod embedded;
 mod inspect;
+mod keyspaces;
 mod leases;
 mod lone;
 mod maintenance;

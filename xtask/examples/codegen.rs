@@ -12,7 +12,7 @@ use std::fs;
 use std::path::Path;
 
 /// Every file that is compiled, relative to `api/proto`; imports come along by themselves.
-const PROTOS: [&str; 11] = [
+const PROTOS: [&str; 12] = [
     "mvccpb/kv.proto",
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
@@ -21,6 +21,7 @@ const PROTOS: [&str; 11] = [
     "quorate/admin/v1/admin.proto",
     "quorate/backup/v1/backup.proto",
     "quorate/history/v1/history.proto",
+    "quorate/keyspace/v1/keyspace.proto",
     "quorate/upgrade/v1/upgrade.proto",
     "quorate/inspect/v1/inspect.proto",
     "otlp/trace.proto",

@@ -58,6 +58,9 @@ pub fn run(format: u32) -> Result<()> {
     let mut entries = vec!["m0", "m1", "m2", "m3", "small", "expected.json"];
     if format >= 2 {
         commands.extend(write_leases_and_users(&client)?);
+        if format >= 4 {
+            commands.extend(write_keyspaces(&client)?);
+        }
         let file = dir.join("snapshot.db");
         client.json(&format!(
             "snapshot save {} --user=root:root",
@@ -66,10 +69,7 @@ pub fn run(format: u32) -> Result<()> {
         entries.push("snapshot.db");
     }
     let login = if format >= 2 { " --user=root:root" } else { "" };
-    let record = |command: String| -> Result<Value> {
-        let command = format!("{command}{login}");
-        Ok(json!({"output": client.json(&command)?, "command": command}))
-    };
+    let record = |command: String| record(&client, &command, login);
     let outputs: Vec<Value> = commands.into_iter().map(record).collect::<Result<_>>()?;
     let expected = json!({"compacted": compacted, "login": login, "outputs": outputs});
     std::fs::write(dir.join("expected.json"), expected.to_string())?;
@@ -188,6 +188,38 @@ fn write_leases_and_users(client: &Client) -> Result<[String; 6]> {
         "user get ada",
         "role get reader",
         "auth status",
+    ]
+    .map(str::to_owned))
+}
+
+/// Runs a command, and returns it with its output. It gets `login` unless it names its own user.
+fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
+    let has_user = command.contains("--user");
+    let command = format!("{command}{}", if has_user { "" } else { login });
+    Ok(json!({"output": client.json(&command)?, "command": command}))
+}
+
+/// Adds a keyspace with keys, a lease and a compaction, and a suspended one. Returns the commands
+/// that read them.
+fn write_keyspaces(client: &Client) -> Result<[String; 4]> {
+    let root = |command: &str| client.json(&format!("{command} --user=root:root"));
+    let shop = |command: &str| client.json(&format!("{command} --user=shop:shop"));
+    client.json_with_input("user add shop --user=root:root", b"shop")?;
+    root("keyspace add shop --client=shop --quota=1Mi --write-bytes-per-second=1Mi")?;
+    root("keyspace add idle --client=idle-1 --client=idle-2 --requests-per-second=5")?;
+    root("keyspace suspend idle")?;
+    let granted = shop("lease grant 9000000000")?;
+    let lease = granted["id"]
+        .as_str()
+        .with_context(|| format!("no ID in {granted}"))?;
+    shop("put order first")?;
+    let compacted = revision(&shop(&format!("put order second --lease={lease}"))?)?;
+    shop(&format!("compact {compacted}"))?;
+    Ok([
+        "keyspace list",
+        "get  --prefix --user=shop:shop",
+        "lease list --user=shop:shop",
+        "history order --user=shop:shop",
     ]
     .map(str::to_owned))
 }

@@ -19,6 +19,7 @@ pub mod feature_level;
 pub mod get;
 pub mod history;
 pub mod import;
+pub mod keyspace;
 pub mod lease;
 pub mod list;
 pub mod lock;

@@ -146,6 +146,11 @@ fn a_cluster_of_format_3_opens_in_full() {
 }
 
 #[test]
+fn a_cluster_of_format_4_opens_with_its_keyspaces() {
+    cluster_opens_in_full(4);
+}
+
+#[test]
 fn the_current_format_has_a_fixture() {
     assert!(
         fixtures::path(format::CURRENT).exists(),

@@ -1,5 +1,7 @@
 //! A running member must export every metric that the dashboards and alerts use.
 
+use quorate_support::keyspaces::Admin;
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -70,6 +72,8 @@ fn a_running_cluster_reports_every_metric_that_dashboards_and_alerts_read() {
         let answer = http(cluster.port(0), "PUT", "/key/a", r#"{"value":"1"}"#);
         answer.is_ok_and(|(status, _)| status == 200)
     });
+    let admin = Admin::enable(cluster.endpoint(0)).unwrap();
+    admin.add_keyspace("shop", json!({})).unwrap();
     let mut missing = BTreeSet::new();
     wait_for("the leader to hear from its peers", || {
         let reported = reported(&cluster);

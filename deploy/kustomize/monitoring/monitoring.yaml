@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest fa29c0366fb98d17. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -463,6 +463,35 @@ spec:
         expr: |
           max by (namespace, cluster) (quorate_backup_standby_lag_seconds{job="quorate-member"}) > 900
         for: 10m
+        labels:
+          severity: warning
+    - name: quorate-keyspaces
+      rules:
+      - alert: QuorateKeyspaceQuotaNearlyUsed
+        annotations:
+          description: At the quota, its puts and lease grants are rejected. Other keyspaces
+            are not affected. Delete keys or raise its quota.
+          runbook_url: docs/runbook.md#quoratekeyspacequotanearlyused
+          summary: Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} uses {{ $value | humanizePercentage }} of its quota.
+        expr: |
+          max by (namespace, cluster, keyspace) (
+            quorate_keyspace_bytes{job="quorate-member"} / (quorate_keyspace_quota_bytes{job="quorate-member"} > 0)
+          ) > 0.9
+        for: 10m
+        labels:
+          severity: warning
+      - alert: QuorateKeyspaceThrottled
+        annotations:
+          description: More than a tenth of its requests are delayed or rejected. Reduce
+            its load or raise its limits.
+          runbook_url: docs/runbook.md#quoratekeyspacethrottled
+          summary: Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} is at its rate limit.
+        expr: |
+          sum by (namespace, cluster, keyspace) (rate(quorate_keyspace_throttled_total{job="quorate-member"}[5m]))
+            / sum by (namespace, cluster, keyspace) (rate(quorate_keyspace_requests_total{job="quorate-member"}[5m])) > 0.1
+        for: 15m
         labels:
           severity: warning
     - name: quorate-clusters

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest fa29c0366fb98d17. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -15,8 +15,10 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
     /// Users and roles have a size limit, and a change of a permission applies to its duplicates.
     pub const BOUNDED_AUTH: Self = Self(2);
+    /// Keyspaces can be created, and leases can belong to them.
+    pub const KEYSPACES: Self = Self(3);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::BOUNDED_AUTH;
+    pub const LATEST: Self = Self::KEYSPACES;
 }
 
 impl Default for FeatureLevel {

@@ -3,16 +3,20 @@
 //! One function lists everything that a request accesses, including nested operations and both
 //! branches of a transaction. The check runs when the request arrives, and again when it is
 //! applied.
+//!
+//! A client of a keyspace has no permissions but the keys of that keyspace, whatever its roles.
 
 use super::auth::{AuthError, Credentials, Rights, TokenDigest};
 use super::command::Op;
 use super::error::Error;
 use super::interval_set::IntervalSet;
+use super::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, Serving};
 use super::leases::LeaseOp;
 use super::reader::Reader;
 use super::state::Shared;
 use super::types::{DeleteRange, Interval, LeaseId, Put, Txn, TxnOp};
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// What a request needs while auth is on. Root has all of it.
 #[derive(Clone, Copy)]
@@ -27,6 +31,8 @@ pub enum Access<'a> {
     User(&'a str),
     /// To have this role.
     Role(&'a str),
+    /// Needs a client of this keyspace, or root.
+    Keyspace(&'a str),
     /// Needs read permission on every key in the range.
     Read(&'a Interval),
     /// Needs write permission on the key and on the lease's keys; `prev_kv` also needs read.
@@ -51,7 +57,9 @@ impl<'a> Access<'a> {
             Op::Txn(txn) => Self::Txn(txn),
             Op::Lease(LeaseOp::Grant { .. }) => Self::AnyUser,
             Op::Lease(LeaseOp::Renew(id) | LeaseOp::Revoke(id)) => Self::WriteLease(*id),
+            Op::Keyspace(KeyspaceOp::Compact { name, .. }) => Self::Keyspace(name),
             Op::Lease(LeaseOp::Checkpoint { .. })
+            | Op::Keyspace(_)
             | Op::Compact(_)
             | Op::Auth(_)
             | Op::Alarm { .. }
@@ -77,6 +85,13 @@ pub struct Granted {
 impl Reader {
     /// What a caller may do: everything while auth is off.
     pub fn granted(&self, credentials: Option<&Credentials>) -> Result<Granted, Error> {
+        if let Some(keyspace) = self.keyspace_of(credentials) {
+            return Ok(Granted {
+                is_root: false,
+                reads: vec![keyspace.keys()],
+                writes: vec![keyspace.keys()],
+            });
+        }
         let auth = self.auth();
         if auth.status.enabled {
             let rights = auth.rights(credentials.ok_or(AuthError::UserNameEmpty)?)?;
@@ -96,7 +111,8 @@ impl Reader {
         })
     }
 
-    /// Checks that the caller has `access`. Always succeeds while auth is disabled.
+    /// Checks that the caller has `access`, and returns the keyspace to which it is confined.
+    /// Always succeeds while auth is disabled.
     ///
     /// # Errors
     /// [`Error::Auth`] if the credentials are missing or outdated, or lack the permission.
@@ -104,7 +120,7 @@ impl Reader {
         &self,
         credentials: Option<&Credentials>,
         access: Access<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Arc<Keyspace>>, Error> {
         authorize(&self.shared, credentials, access)
     }
 
@@ -118,18 +134,23 @@ pub(super) fn authorize(
     shared: &Shared,
     credentials: Option<&Credentials>,
     access: Access<'_>,
-) -> Result<(), Error> {
+) -> Result<Option<Arc<Keyspace>>, Error> {
     let auth = shared.auth.load();
     if !auth.status.enabled || matches!(access, Access::Anybody) {
-        return Ok(());
+        return Ok(None);
     }
     let credentials = credentials.ok_or(AuthError::UserNameEmpty)?;
+    if let Some(keyspace) = shared.keyspaces.load().of_client(&credentials.user) {
+        auth.check_token(credentials)?;
+        authorize_confined(keyspace, access)?;
+        return Ok(Some(Arc::clone(keyspace)));
+    }
     let rights = auth.rights(credentials)?;
     let check = Check { shared, rights };
     let is_allowed = rights.is_root
         || match access {
             Access::Anybody | Access::AnyUser => true,
-            Access::Root => false,
+            Access::Root | Access::Keyspace(_) => false,
             Access::User(user) => user == &*credentials.user,
             Access::Role(role) => auth.user(&credentials.user)?.roles.contains(role),
             Access::Read(interval) => rights.reads.covers(interval),
@@ -143,7 +164,36 @@ pub(super) fn authorize(
                 all.iter().all(|(id, _)| check.lease(*id, &rights.reads))
             }
         };
+    is_allowed.then_some(None).ok_or(AuthError::Denied.into())
+}
+
+fn authorize_confined(keyspace: &Keyspace, access: Access<'_>) -> Result<(), Error> {
+    if keyspace.settings.serving == Serving::Suspended {
+        return Err(KeyspaceError::Suspended.into());
+    }
+    let is_allowed = match access {
+        Access::Anybody | Access::AnyUser => true,
+        Access::Root | Access::User(_) | Access::Role(_) => false,
+        Access::Keyspace(name) => name == &*keyspace.name,
+        Access::Read(interval) => keyspace.covers(interval),
+        Access::Put(put) => keyspace.strip(&put.key).is_some(),
+        Access::Delete(delete) => keyspace.covers(&delete.interval),
+        Access::Txn(txn) => is_confined(txn, keyspace),
+        // The leases of others do not exist for this caller, so using one fails later.
+        Access::ReadLease(_) | Access::WriteLease(_) | Access::ReadAllLeases => true,
+    };
     is_allowed.then_some(()).ok_or(AuthError::Denied.into())
+}
+
+fn is_confined(txn: &Txn, keyspace: &Keyspace) -> bool {
+    txn.compare.iter().all(|it| keyspace.covers(&it.interval))
+        && txn.success.iter().chain(&txn.failure).all(|op| match op {
+            TxnOp::Range(range) => keyspace.covers(&range.interval),
+            TxnOp::Put(put) => keyspace.strip(&put.key).is_some(),
+            TxnOp::DeleteRange(delete) => keyspace.covers(&delete.interval),
+            TxnOp::Txn(nested) => is_confined(nested, keyspace),
+            TxnOp::Empty => true,
+        })
 }
 
 struct Check<'a> {
@@ -178,6 +228,9 @@ impl Check<'_> {
     }
 
     fn lease(&self, id: LeaseId, allowed: &IntervalSet) -> bool {
-        id == LeaseId(0) || self.shared.state.read().leases.is_within(id, allowed)
+        id == LeaseId(0) || {
+            let leases = &self.shared.state.read().leases;
+            leases.get(id).is_none_or(|it| it.owner == 0) && leases.is_within(id, allowed)
+        }
     }
 }

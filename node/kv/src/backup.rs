@@ -130,6 +130,7 @@ impl Import {
                     ttl,
                     remaining_ms: None,
                     written: LogIndex(0),
+                    owner: 0,
                 };
                 self.row(MetaKind::Lease, &id, &lease);
             }

@@ -85,6 +85,10 @@ impl Reader {
         delimiter: &[u8],
         visible: &[Interval],
     ) -> Result<Page, Error> {
+        self.confine(browse.revision.0, || self.list(browse, delimiter, visible))
+    }
+
+    fn list(&self, browse: &Browse, delimiter: &[u8], visible: &[Interval]) -> Result<Page, Error> {
         let mut scan = Scan::new(&self.shared, browse, visible)?;
         let delimiter = Finder::new(delimiter);
         let mut next = Some(scan.start());
@@ -249,12 +253,7 @@ impl<'a> Scan<'a> {
         };
         let (mut all_keys, mut all_bytes) = (0, 0);
         let rest = self.run(survey, |piece| {
-            let (keys, bytes) = match piece {
-                Piece::Many { keys, bytes } => (keys, bytes),
-                Piece::One(entry) => entry
-                    .at(revision)
-                    .map_or((0, 0), |it| (1, it.location.disk_bytes().into())),
-            };
+            let (keys, bytes) = piece.totals(revision);
             (all_keys, all_bytes) = (all_keys + keys, all_bytes + bytes);
             Continue(())
         });

@@ -7,6 +7,7 @@
 use super::alarms::Alarm;
 use super::auth::{AuthOp, Credentials, Login};
 use super::error::Error;
+use super::keyspace::{Keyspace, KeyspaceOp};
 use super::leases::LeaseOp;
 use super::membership::{ClusterInfo, Member};
 use super::types::{
@@ -98,6 +99,8 @@ pub enum Op {
     Auth(AuthOp),
     /// Registers an auth token on every member.
     Login(Login),
+    /// Creates, changes, removes or compacts a keyspace. It needs feature level 3.
+    Keyspace(KeyspaceOp),
     /// Raises or disarms an alarm.
     Alarm {
         /// The alarm's kind and the affected member.
@@ -190,6 +193,7 @@ impl Op {
             | Self::Lease(_)
             | Self::Auth(_)
             | Self::Alarm { .. }
+            | Self::Keyspace(_)
             | Self::Login(_) => OpKind::Internal,
             Self::Put(_) => OpKind::Put,
             Self::DeleteRange(_) => OpKind::DeleteRange,
@@ -240,6 +244,8 @@ pub enum Response {
     Compact,
     /// To a member change: all members after it, by ID.
     Members(Vec<Member>),
+    /// The keyspace after it was created or changed, or before it was removed.
+    Keyspace(Arc<Keyspace>),
 }
 
 impl Command {
@@ -332,6 +338,7 @@ codec! {
         9 = Login(login),
         10 = Alarm { alarm, raised },
         11 = RaiseFeatureLevel(level),
+        12 = Keyspace(op),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

@@ -3,6 +3,7 @@
 //! The texts here describe the cause. `service/errors.rs` maps them to the errors that clients see.
 
 use super::auth::AuthError;
+use super::keyspace::KeyspaceError;
 use super::types::Revision;
 use quorate_base::codec::DecodeError;
 use quorate_base::feature_level::FeatureLevel;
@@ -72,6 +73,9 @@ pub enum Error {
     /// A permission check or an auth change failed.
     #[error("auth: {0:?}")]
     Auth(AuthError),
+    /// A keyspace was not changed, or it rejects its clients.
+    #[error(transparent)]
+    Keyspace(#[from] KeyspaceError),
     /// The request exceeds the quota or the alarm limit, or a `NOSPACE` alarm blocks it.
     #[error("database space exceeded")]
     NoSpace,
@@ -144,8 +148,11 @@ pub enum Fatal {
     /// A record of a revision's author cannot be decoded.
     #[error("cannot decode the author of a revision ({0}): install the version that wrote it")]
     UnreadableAuthors(DecodeError),
-    /// A stored lease, alarm, user, role or auth status cannot be decoded.
-    #[error("cannot decode a lease, alarm, user or role ({0}): install the version that wrote it")]
+    /// A stored lease, alarm, user, role, auth status or keyspace cannot be decoded.
+    #[error(
+        "cannot decode a lease, alarm, user, role or keyspace ({0}): install the version that \
+         wrote it"
+    )]
     UnreadableRow(DecodeError),
     /// The revision log cannot be opened, read or written.
     #[error(transparent)]

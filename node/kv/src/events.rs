@@ -76,8 +76,11 @@ impl Reader {
     /// A cursor whose first revision is `from`.
     pub fn cursor(&self, from: Revision) -> Result<Cursor, Error> {
         let state = self.shared.state.read();
-        if from.0 < state.compacted {
-            let compacted = Revision(state.compacted);
+        // The revision at which a keyspace was created can hold its predecessor's deletions.
+        let own = self.keyspace().map(|it| it.created.0 + 1);
+        let first = self.compacted_in(&state).max(own.unwrap_or(-1));
+        if from.0 < first {
+            let compacted = Revision(first);
             return Err(Error::Compacted { compacted });
         }
         Ok(self.cursor_after(&state, from.0 - 1))
@@ -90,7 +93,10 @@ impl Reader {
     }
 
     fn cursor_after(&self, state: &State, revision: i64) -> Cursor {
-        let (shared, pinned) = (Arc::clone(&self.shared), revision.max(state.compacted));
+        let (shared, pinned) = (
+            Arc::clone(&self.shared),
+            revision.max(self.compacted_in(state)),
+        );
         shared.add_pin(pinned);
         Cursor {
             shared,

@@ -56,6 +56,7 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
         | Op::Auth(_)
         | Op::Alarm { .. }
         | Op::Login(_)
+        | Op::Keyspace(_)
         | Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

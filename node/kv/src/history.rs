@@ -40,6 +40,13 @@ impl Reader {
     /// The last changes of a key, the newest first; at most `limit`, never more than
     /// [`CHANGES_MAX`], and none that a compaction has made unreadable.
     pub fn history(&self, key: &[u8], limit: usize) -> Result<Vec<KeyChange>, Error> {
+        self.confine(0, || self.read_history(key, limit))
+    }
+
+    fn read_history(&self, key: &[u8], limit: usize) -> Result<Vec<KeyChange>, Error> {
+        let (created, compacted) = self
+            .keyspace()
+            .map_or((0, -1), |it| (it.created.0, it.compacted.0));
         let pin = self.shared.log.pin();
         let newest: Vec<Version> = {
             let state = self.shared.state.read();
@@ -50,7 +57,7 @@ impl Reader {
             // What is older than a version that is gone is gone as well.
             let readable = visible.take_while(|version| {
                 let next = next.replace(version.main);
-                kept(version, next, state.compacted)
+                version.main > created && kept(version, next, state.compacted.max(compacted))
             });
             let found = |version: &Version| Version {
                 location: state.index.location(version),

@@ -8,9 +8,10 @@
 //! This module must not know the current time.
 
 use super::interval_set::IntervalSet;
+use super::keyspace::Keyspace;
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
-use quorate_base::codec::codec;
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_raft::LogIndex;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ pub struct Lease {
     pub remaining_ms: Option<u64>,
     /// The entry that changed it last.
     pub written: LogIndex,
+    /// The ID of the keyspace that it belongs to, or 0 for none.
+    pub owner: u64,
 }
 
 /// A replicated change to one or more leases.
@@ -50,8 +53,6 @@ pub enum LeaseOp {
 }
 
 codec! {
-    struct Lease { ttl, remaining_ms, written }
-
     enum LeaseOp {
         0 = Grant { id, ttl },
         1 = Revoke(id),
@@ -60,7 +61,36 @@ codec! {
     }
 }
 
+/// The owner is written only if there is one, so that older versions can read every other lease.
+impl Codec for Lease {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.ttl.write(out);
+        self.remaining_ms.write(out);
+        self.written.write(out);
+        if self.owner != 0 {
+            self.owner.write(out);
+        }
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            ttl: from.read()?,
+            remaining_ms: from.read()?,
+            written: from.read()?,
+            owner: match from.rest() {
+                [] => 0,
+                _ => from.read()?,
+            },
+        })
+    }
+}
+
 impl Lease {
+    /// Returns whether the lease exists for a caller that is confined to `keyspace`, if any.
+    pub fn is_visible_in(&self, keyspace: Option<&Keyspace>) -> bool {
+        keyspace.is_none_or(|it| it.id == self.owner)
+    }
+
     /// Returns the granted TTL in milliseconds, saturating at `u64::MAX`.
     pub const fn ttl_ms(&self) -> u64 {
         self.ttl.saturating_mul(1000)
@@ -72,11 +102,27 @@ pub(super) struct Leases {
     leases: BTreeMap<LeaseId, Lease>,
     by_key: BTreeMap<Bytes, LeaseId>,
     by_lease: BTreeSet<(LeaseId, Bytes)>,
+    /// The leases of each keyspace that has any.
+    by_owner: BTreeMap<u64, BTreeSet<LeaseId>>,
 }
 
 impl Leases {
     pub(super) fn get(&self, id: LeaseId) -> Option<Lease> {
         self.leases.get(&id).copied()
+    }
+
+    /// Returns a lease unless the caller is confined to a keyspace that does not own it.
+    pub(super) fn visible(&self, id: LeaseId, keyspace: Option<&Keyspace>) -> Option<Lease> {
+        self.get(id).filter(|lease| lease.is_visible_in(keyspace))
+    }
+
+    /// Returns the leases of a keyspace, ordered by ID.
+    pub(super) fn owned(&self, owner: u64) -> impl Iterator<Item = LeaseId> {
+        self.by_owner.get(&owner).into_iter().flatten().copied()
+    }
+
+    pub(super) fn count_owned(&self, owner: u64) -> u64 {
+        self.by_owner.get(&owner).map_or(0, |ids| ids.len() as u64)
     }
 
     pub(super) fn all(&self) -> Vec<(LeaseId, Lease)> {
@@ -98,10 +144,23 @@ impl Leases {
     }
 
     pub(super) fn set(&mut self, id: LeaseId, lease: Option<Lease>) {
-        match lease {
+        let before = match lease {
             Some(lease) => self.leases.insert(id, lease),
             None => self.leases.remove(&id),
         };
+        let [old, new] = [before, lease].map(|lease| lease.map_or(0, |it| it.owner));
+        if old == new {
+            return;
+        }
+        if let Some(ids) = self.by_owner.get_mut(&old) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_owner.remove(&old);
+            }
+        }
+        if new != 0 {
+            self.by_owner.entry(new).or_default().insert(id);
+        }
     }
 
     /// In the order of the keys.

@@ -1,6 +1,6 @@
 //! The replicated state machine: a multi-version key-value store with etcd's semantics.
 //!
-//! It also holds leases, users, roles, alarms and member metadata.
+//! It also holds leases, users, roles, keyspaces, alarms and member metadata.
 //!
 //! # Revisions
 //!
@@ -39,7 +39,7 @@
 //!
 //! Suggested reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`,
 //! `range`, `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`,
-//! `auth`, `access`.
+//! `auth`, `keyspace`, `access`.
 
 mod access;
 mod alarms;
@@ -59,6 +59,7 @@ mod history;
 mod index;
 mod interval_set;
 mod journal;
+pub mod keyspace;
 mod leases;
 pub mod membership;
 mod provenance;

@@ -4,6 +4,7 @@
 use super::alarms::{Alarm, AlarmKind};
 use super::command::Op;
 use super::error::Error;
+use super::keyspace::KeyspaceOp;
 use super::leases::LeaseOp;
 use super::types::{Put, Txn, TxnOp};
 use quorate_storage::revision_log::Sizes;
@@ -27,6 +28,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::Auth(_)
         | Op::Alarm { .. }
         | Op::Login(_)
+        | Op::Keyspace(_)
         | Op::DeleteRange(_)
         | Op::Compact(_)
         | Op::Member(_)
@@ -90,6 +92,7 @@ const fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::DeleteRange(_)
         | Op::Txn(_)
         | Op::Compact(_)
+        | Op::Keyspace(KeyspaceOp::Remove { .. } | KeyspaceOp::Compact { .. })
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
         // The leader proposes no checkpoint during the alarm. One that was under way is applied.
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
@@ -99,6 +102,7 @@ const fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::RaiseFeatureLevel(_)
         | Op::Auth(_)
         | Op::Login(_)
+        | Op::Keyspace(KeyspaceOp::Set { .. })
         | Op::Alarm { .. } => false,
     }
 }

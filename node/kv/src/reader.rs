@@ -8,11 +8,12 @@ use super::alarms::Alarm;
 use super::auth::Auth;
 use super::error::Error;
 use super::hash::{self, HashKv};
+use super::keyspace::Keyspace;
 use super::leases::Lease;
 use super::membership::Members;
 use super::range;
 use super::scans;
-use super::state::Shared;
+use super::state::{Shared, State};
 use super::txn::{self, Check};
 use super::types::{
     Interval, LeaseId, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
@@ -26,11 +27,16 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Reader {
     pub(super) shared: Arc<Shared>,
+    /// Set by [`Reader::confined_to`].
+    pub(super) keyspace: Option<Arc<Keyspace>>,
 }
 
 impl Reader {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+        Self {
+            shared,
+            keyspace: None,
+        }
     }
 
     /// Returns the latest revision applied on this member, which may lag behind the leader's.
@@ -40,7 +46,12 @@ impl Reader {
 
     /// The compacted revision; -1 if there never was a compaction.
     pub fn compact_revision(&self) -> Revision {
-        Revision(self.shared.state.read().compacted)
+        Revision(self.compacted_in(&self.shared.state.read()))
+    }
+
+    pub(super) fn compacted_in(&self, state: &State) -> i64 {
+        let own = self.keyspace().map_or(-1, |it| it.compacted.0);
+        state.compacted.max(own)
     }
 
     /// Whether a compaction at `revision` is finished in the background here.
@@ -89,12 +100,18 @@ impl Reader {
 
     /// Returns a lease, or `None` if it was never granted, has expired or was revoked.
     pub fn lease(&self, id: LeaseId) -> Option<Lease> {
-        self.shared.state.read().leases.get(id)
+        let state = self.shared.state.read();
+        state.leases.visible(id, self.keyspace.as_deref())
     }
 
     /// Returns all leases, ordered by ID.
     pub fn leases(&self) -> Vec<(LeaseId, Lease)> {
-        self.shared.state.read().leases.all()
+        let leases = &self.shared.state.read().leases;
+        let Some(keyspace) = &self.keyspace else {
+            return leases.all();
+        };
+        let owned = leases.owned(keyspace.id);
+        owned.filter_map(|id| Some((id, leases.get(id)?))).collect()
     }
 
     /// Returns the keys attached to a lease in key order. An unknown lease has no keys.
@@ -132,6 +149,10 @@ impl Reader {
 
     /// Executes a range, checked by [`super::validate::range`] before.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        self.confine(request.revision.0, || self.run_range(request))
+    }
+
+    fn run_range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let log_pin = self.shared.log.pin();
         let state = self.shared.state.read();
         let revision = state.resolve(request.revision.0)?;
@@ -172,6 +193,10 @@ impl Reader {
             txn.is_read_only(),
             "a reader received a transaction that may write"
         );
+        self.confine(0, || self.run_txn(txn))
+    }
+
+    fn run_txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
         let log_pin = self.shared.log.pin();
         let (current, _pin) = {
             let state = self.shared.state.read();
@@ -181,7 +206,7 @@ impl Reader {
         let path = txn::choose(&self.shared, txn, now)?;
         // Older revisions are read under their own pins; the check and the pin of each are one
         // step, in `range`.
-        Check::new(&self.shared).txn(txn, &path)?;
+        Check::new(&self.shared, self.keyspace.as_deref()).txn(txn, &path)?;
         let mut responses = Vec::new();
         for op in path.branch(txn) {
             let TxnOp::Range(request) = op else { continue };

@@ -9,16 +9,18 @@ use super::auth::{Auth, Row};
 use super::error::Fatal;
 use super::index::{Index, Version};
 use super::journal::Journal;
+use super::keyspace::{self, Keyspace, Keyspaces};
 use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, Made, Timeline};
-use super::state::State;
+use super::state::{State, Tables};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
 use quorate_storage::revision_log::{MetaKind, Recovered, Revision};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The revision of a store in which nothing was written.
 pub(super) const FIRST_REVISION: i64 = 1;
@@ -35,6 +37,9 @@ pub(super) struct Rebuild {
     leases: Leases,
     alarms: BTreeSet<Alarm>,
     auth: Auth,
+    /// The latest row of each keyspace. Obsolete rows can disagree about a client's keyspace.
+    keyspaces: BTreeMap<Arc<str>, Option<Arc<Keyspace>>>,
+    keyspace_generation: u64,
     /// Why a row could not be read.
     unreadable: Option<DecodeError>,
     batch: Batch,
@@ -54,6 +59,8 @@ impl Default for Rebuild {
             leases: Leases::default(),
             alarms: BTreeSet::new(),
             auth: Auth::default(),
+            keyspaces: BTreeMap::new(),
+            keyspace_generation: 0,
             unreadable: None,
             batch: Batch::default(),
             revision: FIRST_REVISION,
@@ -153,6 +160,12 @@ impl Rebuild {
                 Row::User(name) => _ = self.auth.set_user(&name, decode_unless_gone(bytes)?),
                 Row::Role(name) => _ = self.auth.set_role(&name, decode_unless_gone(bytes)?),
             },
+            (MetaKind::Keyspace, _) => match decode_row(key)? {
+                keyspace::Row::Generation => self.keyspace_generation = decode_row(bytes)?,
+                keyspace::Row::Keyspace(name) => {
+                    self.keyspaces.insert(name, decode_unless_gone(bytes)?);
+                }
+            },
             // Tables of later versions: kept in the log, not understood here.
             _ => {}
         }
@@ -177,7 +190,7 @@ impl Rebuild {
 
     /// What readers and the writer begin with. Versions that a compaction forgot are still in the
     /// index; they are invisible, and to be pruned.
-    pub(super) fn finish(mut self) -> Result<(State, Members, Authors, Auth), Fatal> {
+    pub(super) fn finish(mut self) -> Result<(State, Tables), Fatal> {
         self.batch.insert_into(&mut self.index);
         if let Some(error) = self.unreadable {
             return Err(Fatal::UnreadableRow(error));
@@ -206,7 +219,18 @@ impl Rebuild {
             spared_bytes: 0,
             writing: false,
         };
-        Ok((state, members, authors, self.auth))
+        let mut keyspaces = Keyspaces::default();
+        keyspaces.generation = self.keyspace_generation;
+        for (name, keyspace) in self.keyspaces {
+            keyspaces.set(&name, keyspace);
+        }
+        let tables = Tables {
+            members,
+            authors,
+            auth: Arc::new(self.auth),
+            keyspaces: Arc::new(keyspaces),
+        };
+        Ok((state, tables))
     }
 }
 

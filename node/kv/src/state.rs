@@ -12,6 +12,7 @@ use super::counts::Counts;
 use super::error::Error;
 use super::index::Index;
 use super::journal::Journal;
+use super::keyspace::Keyspaces;
 use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, Timeline};
@@ -50,11 +51,20 @@ pub(super) struct Shared {
     pub(super) log: LogReader,
     pub(super) members: ArcSwap<Members>,
     pub(super) auth: ArcSwap<Auth>,
+    pub(super) keyspaces: ArcSwap<Keyspaces>,
     pub(super) sessions: Mutex<Sessions>,
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
     /// How many long reads run at a revision: pruning must leave them what they see.
     pins: Mutex<BTreeMap<i64, usize>>,
+}
+
+/// The replicated state besides keys, leases and alarms.
+pub(super) struct Tables {
+    pub(super) members: Members,
+    pub(super) authors: Authors,
+    pub(super) auth: Arc<Auth>,
+    pub(super) keyspaces: Arc<Keyspaces>,
 }
 
 impl State {
@@ -82,19 +92,14 @@ impl State {
 }
 
 impl Shared {
-    pub(super) fn new(
-        state: State,
-        log: LogReader,
-        members: Members,
-        authors: Authors,
-        auth: Arc<Auth>,
-    ) -> Self {
+    pub(super) fn new(state: State, log: LogReader, tables: Tables) -> Self {
         Self {
             state: RwLock::new(state),
             log,
-            members: ArcSwap::from_pointee(members),
-            authors: RwLock::new(authors),
-            auth: ArcSwap::new(auth),
+            members: ArcSwap::from_pointee(tables.members),
+            authors: RwLock::new(tables.authors),
+            auth: ArcSwap::new(tables.auth),
+            keyspaces: ArcSwap::new(tables.keyspaces),
             sessions: Mutex::default(),
             counts: Counts::default(),
             pins: Mutex::default(),

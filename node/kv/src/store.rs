@@ -4,27 +4,27 @@
 //! a command needs a stored value: a compare by value, `ignore_value`, or a response with previous
 //! values. This module must not know the current time or which member is the leader.
 
+mod keys;
+mod keyspaces;
 mod leases;
 
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
 use super::auth::{AuthOp, Row};
 use super::change::{Change, RangeDeletion};
-use super::command::{Applied, Command, Compact, Op, OpKind, RequestId, Response};
+use super::command::{Applied, Command, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
 use super::digest::Digest;
 use super::error::{Error, Fatal};
+use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
 use super::provenance::{Authors, Made};
 use super::quota::check_alarms;
-use super::range::Found;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
-use super::state::Shared;
-use super::txn::{self, Check, Run};
-use super::types::{DeleteRange, LeaseId, Put, PutResult, Revision, Txn};
-use super::walk::View;
+use super::state::{Shared, Tables};
+use super::types::{LeaseId, Revision};
 use quorate_base::caller::{Caller, Identity};
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
@@ -56,15 +56,9 @@ impl Store {
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
         let mut rebuild = rebuild::Rebuild::default();
         let (log, opened) = RevisionLog::open(disk, dir, options, &mut |r| rebuild.visit(&r))?;
-        let (state, members, authors, auth) = rebuild.finish()?;
+        let (state, tables) = rebuild.finish()?;
         let store = Self {
-            shared: Arc::new(Shared::new(
-                state,
-                log.reader(),
-                members,
-                authors,
-                Arc::new(auth),
-            )),
+            shared: Arc::new(Shared::new(state, log.reader(), tables)),
             log,
             digest: Digest(opened.mark.digest),
             applied: opened.mark.applied,
@@ -119,14 +113,13 @@ impl Store {
     /// asked for from now on are members and positions. Returns its keys, which take long to drop.
     pub fn retire(&mut self) -> impl Send + use<> {
         let state = self.shared.state.read().without_keys();
-        let (members, authors) = (self.members(), Authors::default());
-        let rest = Arc::new(Shared::new(
-            state,
-            self.log.reader(),
-            members,
-            authors,
-            self.reader().auth(),
-        ));
+        let tables = Tables {
+            members: self.members(),
+            authors: Authors::default(),
+            auth: self.shared.auth.load_full(),
+            keyspaces: self.shared.keyspaces.load_full(),
+        };
+        let rest = Arc::new(Shared::new(state, self.log.reader(), tables));
         self.log.stop();
         std::mem::replace(&mut self.shared, rest)
     }
@@ -343,13 +336,12 @@ impl Store {
     }
 
     fn execute(&mut self, command: &Command, answer: bool) -> Result<(i64, Response), Stop> {
-        if command.caller.identity != Identity::Node {
-            authorize(
-                &self.shared,
-                command.credentials.as_ref(),
-                Access::of(&command.op),
-            )?;
-        }
+        let credentials = command.credentials.as_ref();
+        let keyspace = match command.caller.identity {
+            Identity::Node => None,
+            _ => authorize(&self.shared, credentials, Access::of(&command.op))?,
+        };
+        let keyspace = keyspace.as_deref();
         check_alarms(&self.shared.state.read().alarms, &command.op)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
@@ -359,7 +351,7 @@ impl Store {
             }
             Op::Put(put) => {
                 let made = self.made(command);
-                self.put(put, made, answer)
+                self.put(put, made, answer, keyspace)
             }
             Op::DeleteRange(delete) => {
                 let made = self.made(command);
@@ -367,7 +359,7 @@ impl Store {
             }
             Op::Txn(txn) => {
                 let made = self.made(command);
-                self.txn(txn, made, answer)
+                self.txn(txn, made, answer, keyspace)
             }
             Op::Compact(compact) => {
                 let made = self.made(command);
@@ -385,30 +377,37 @@ impl Store {
                 Ok((self.revision(), Response::LoggedIn(self.applied.index.0)))
             }
             Op::Lease(op) => {
-                let response = self.execute_lease(op, command)?;
+                let response = self.execute_lease(op, command, keyspace)?;
                 Ok((self.revision(), response))
             }
+            Op::Keyspace(op) => {
+                let response = self.execute_keyspace(op, command)?;
+                Ok((self.revision(), response))
+            }
+            Op::Member(_) | Op::RaiseFeatureLevel(_) | Op::ClusterVersion(_) => {
+                let response = self.change_members(&command.op)?;
+                Ok((self.revision(), response))
+            }
+        }
+    }
+
+    /// Applies a command that changes the membership row.
+    fn change_members(&mut self, op: &Op) -> Result<Response, Stop> {
+        let (mut members, mut response) = (self.members(), Response::Done);
+        match op {
             Op::Member(op) => {
-                let mut members = self.members();
                 members.apply(op)?;
-                let list = members.list();
-                self.save_members(members);
-                Ok((self.revision(), Response::Members(list)))
+                response = Response::Members(members.list());
             }
             Op::RaiseFeatureLevel(level) => {
                 self.check_supported(*level)?;
-                let mut members = self.members();
                 members.feature_level = members.feature_level.max(*level);
-                self.save_members(members);
-                Ok((self.revision(), Response::Done))
             }
-            Op::ClusterVersion(version) => {
-                let mut members = self.members();
-                members.cluster_version.clone_from(version);
-                self.save_members(members);
-                Ok((self.revision(), Response::Done))
-            }
+            Op::ClusterVersion(version) => members.cluster_version.clone_from(version),
+            _ => unreachable!("{op:?} does not change the membership row"),
         }
+        self.save_members(members);
+        Ok(response)
     }
 
     /// When and by whom a command changes something: by the leader's clock, unless that has gone
@@ -451,82 +450,6 @@ impl Store {
         )
     }
 
-    fn put(&mut self, put: &Put, made: Made, answer: bool) -> Result<(i64, Response), Stop> {
-        Check::new(&self.shared).put(put)?;
-        // Before the index is looked into, so that what is found there stays readable.
-        let pin = (answer && put.prev_kv).then(|| self.shared.log.pin());
-        let mut change = self.change(made);
-        let before = change.put(put)?;
-        let revision = change.publish();
-        let prev_kv = match (before, pin) {
-            (Some(before), Some(pin)) => Some(Found::new(put.key.clone(), before).read(&pin)?),
-            _ => None,
-        };
-        Ok((revision, Response::Put(PutResult { prev_kv })))
-    }
-
-    fn delete(
-        &mut self,
-        delete: &DeleteRange,
-        made: Made,
-        answer: bool,
-    ) -> Result<(i64, Response), Stop> {
-        let keeps_before = answer && delete.prev_kv;
-        // As above.
-        let pin = self.shared.log.pin();
-        let mut change = self.change(made);
-        let deleted = change.delete(delete, keeps_before);
-        let revision = change.publish();
-        Ok((revision, Response::DeleteRange(deleted.read(&pin)?)))
-    }
-
-    fn txn(&mut self, txn: &Txn, made: Made, answer: bool) -> Result<(i64, Response), Stop> {
-        let path = txn::choose(&self.shared, txn, View::Own)?;
-        Check::new(&self.shared).txn(txn, &path)?;
-        let shared = Arc::clone(&self.shared);
-        let pin = shared.log.pin();
-        let mut run = Run {
-            shared: &shared,
-            pin: &pin,
-            change: self.change(made),
-            answer,
-        };
-        let result = run.txn(txn, &path)?;
-        Ok((run.change.publish(), Response::Txn(result)))
-    }
-
-    /// The logical half: from now on reads below are refused, on every member at this entry.
-    fn compact(&mut self, compact: Compact, made: Made) -> Result<(i64, Response), Stop> {
-        let wanted = compact.revision;
-        let current = {
-            let state = self.shared.state.read();
-            if wanted.0 <= state.compacted {
-                return Err(Error::Compacted {
-                    compacted: Revision(state.compacted),
-                }
-                .into());
-            }
-            if wanted.0 > state.revision {
-                return Err(Error::FutureRevision {
-                    current: Revision(state.revision),
-                }
-                .into());
-            }
-            state.revision
-        };
-        // Above the compacted revision, which is -1 at least, nothing is negative.
-        self.record(&Record::Compaction {
-            revision: wanted.0.cast_unsigned(),
-            made: made.to_bits(),
-        });
-        let mut state = self.shared.state.write();
-        state.compacted = wanted.0;
-        state.made_ms = made.unix_ms;
-        state.timeline.forget(wanted.0);
-        drop(state);
-        Ok((current, Response::Compact))
-    }
-
     /// Returns whether it was raised before.
     fn set_alarm(&mut self, alarm: Alarm, raised: bool) -> bool {
         let was_raised = alarms::set(&mut self.shared.state.write().alarms, alarm, raised);
@@ -537,6 +460,9 @@ impl Store {
     }
 
     fn change_auth(&mut self, op: &AuthOp) -> Result<(), Error> {
+        if *op == AuthOp::Disable && self.shared.keyspaces.load().all().len() > 0 {
+            return Err(KeyspaceError::AuthRequired.into());
+        }
         let (auth, rows) = self.shared.auth.load().changed(op, self.feature_level())?;
         for row in rows.iter().chain([&Row::Status]) {
             match row {

@@ -10,6 +10,7 @@ use super::change::Change;
 use super::error::{Error, Fatal};
 use super::index::Version;
 use super::interval_set::IntervalSet;
+use super::keyspace::Keyspace;
 use super::range::{self, Found};
 use super::state::Shared;
 use super::types::{
@@ -22,6 +23,7 @@ use quorate_storage::revision_log::{self, Pin};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
+use std::sync::Arc;
 
 /// Which branches run: of a transaction, and in order of those nested in that branch.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -165,6 +167,8 @@ fn is_true(compare: &Compare, facts: &Facts) -> bool {
 /// Checks operations in the order in which they will run.
 pub(super) struct Check<'a> {
     shared: &'a Shared,
+    /// The keyspace to which the caller is confined.
+    keyspace: Option<&'a Keyspace>,
     current: i64,
     compacted: i64,
     /// Keys that will exist because of a put before, and keys deleted before. A key in both was
@@ -174,11 +178,13 @@ pub(super) struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    pub(super) fn new(shared: &'a Shared) -> Self {
+    pub(super) fn new(shared: &'a Shared, keyspace: Option<&'a Keyspace>) -> Self {
         let state = shared.state.read();
         let (current, compacted) = (state.revision, state.compacted);
+        let compacted = keyspace.map_or(compacted, |it| it.compacted.0.max(compacted));
         Self {
             shared,
+            keyspace,
             current,
             compacted,
             put: BTreeSet::new(),
@@ -232,12 +238,12 @@ impl<'a> Check<'a> {
                 compacted: Revision(self.compacted),
             });
         }
-        Ok(())
+        self.keyspace.map_or(Ok(()), |it| it.check_readable(wanted))
     }
 
     /// Checks a put, and notes that its key will exist.
     pub(super) fn put(&mut self, put: &'a Put) -> Result<(), Error> {
-        if put.lease != LeaseId(0) && self.shared.state.read().leases.get(put.lease).is_none() {
+        if put.lease != LeaseId(0) && !self.may_attach(put) {
             return Err(Error::LeaseNotFound);
         }
         if (put.ignore_value || put.ignore_lease) && !self.exists(&put.key) {
@@ -245,6 +251,26 @@ impl<'a> Check<'a> {
         }
         self.put.insert(&put.key);
         Ok(())
+    }
+
+    /// A keyspace's lease accepts only that keyspace's keys, even from root.
+    fn may_attach(&self, put: &Put) -> bool {
+        let lease = self
+            .shared
+            .state
+            .read()
+            .leases
+            .visible(put.lease, self.keyspace);
+        lease.is_some_and(|lease| {
+            let owns_key = |it: &Arc<Keyspace>| it.id == lease.owner;
+            lease.owner == 0
+                || self
+                    .shared
+                    .keyspaces
+                    .load()
+                    .of_key(&put.key)
+                    .is_some_and(owns_key)
+        })
     }
 
     fn exists(&self, key: &[u8]) -> bool {

@@ -667,6 +667,7 @@ fn show_applied(applied: &Applied) -> String {
             Response::Done
             | Response::Lease { .. }
             | Response::LoggedIn(_)
+            | Response::Keyspace(_)
             | Response::Alarm { .. },
         ) => "done\n".to_owned(),
         Ok(Response::Compact) => format!("compacted, revision {revision}\n"),

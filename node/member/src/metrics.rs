@@ -167,6 +167,18 @@ families! {
         pub events: counter "etcd_debugging_mvcc_events_total" "Events sent to watchers.";
         pub txn_ops: counter "etcd_mvcc_txn_total"
             "Transactions with more than one operation seen by this member.";
+        pub keyspace_bytes: gauge_vec "quorate_keyspace_bytes" ["keyspace"]
+            "Bytes of a keyspace's current keys, values and leases, which count toward its quota.";
+        pub keyspace_keys: gauge_vec "quorate_keyspace_keys" ["keyspace"]
+            "Number of keys in a keyspace.";
+        pub keyspace_quota_bytes: gauge_vec "quorate_keyspace_quota_bytes" ["keyspace"]
+            "Quota of a keyspace in bytes, or 0 if it has none.";
+        pub keyspace_requests: counter_vec "quorate_keyspace_requests_total" ["keyspace"]
+            "Requests that a keyspace's clients have sent to this member, without keep-alives.";
+        pub keyspace_throttled: counter_vec "quorate_keyspace_throttled_total" ["keyspace"]
+            "Times that a rate limit of a keyspace has delayed or rejected a request.";
+        pub keyspace_watchers: gauge_vec "quorate_keyspace_watchers" ["keyspace"]
+            "Watchers that a keyspace's clients have on this member.";
         pub connections: gauge "quorate_server_connections"
             "Open client connections.";
         pub plaintext_connections: gauge "quorate_server_plaintext_connections"

@@ -2,6 +2,7 @@
 
 use super::budget::Share;
 use super::errors::{self, Status};
+use super::keyspace::{Tenant, Tenants};
 use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
 use super::timers::Timers;
 use super::watch::hub::Hub;
@@ -19,8 +20,8 @@ use quorate_member::metrics::Metrics;
 use quorate_member::{Handle, MemberStatus, Phase, RequestError};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -29,7 +30,7 @@ pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
 
 /// Long answers of one client that are made at once. Half of the threads for them, so that no
 /// client has them all and each that waits has its turn soon.
-const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
+pub(super) const LONG_ANSWERS_MAX: usize = LONG_ANSWER_THREADS_MAX / 2;
 
 /// Snapshots that clients fetch at once: each keeps compaction from freeing its segments.
 const SNAPSHOTS_MAX: usize = 4;
@@ -133,6 +134,7 @@ pub struct Service {
     pub(super) compared: Mutex<BTreeMap<String, ([u8; 32], String)>>,
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
+    pub(super) tenants: Tenants,
     pub(super) timers: Timers,
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// It has caught up since its start, or has waited long enough for that.
@@ -164,6 +166,7 @@ impl Service {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             compared: Mutex::default(),
             hub: Mutex::default(),
+            tenants: Mutex::default(),
             briefing: Mutex::default(),
             is_awake: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
@@ -201,6 +204,8 @@ impl Service {
             requests: Arc::default(),
             token: None,
             long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
+            tenant: Arc::default(),
+            is_metered: true,
         }
     }
 
@@ -301,6 +306,10 @@ pub struct Client {
     /// The token that `credentials` come from. It can expire while a stream is open.
     pub(super) token: Option<Arc<[u8]>>,
     pub(super) long_answers: Arc<Semaphore>,
+    /// Set by the first request that is confined to a keyspace.
+    pub(super) tenant: Arc<OnceLock<Arc<Tenant>>>,
+    /// False for the internal steps of a request that has already passed the rate limit.
+    pub(super) is_metered: bool,
 }
 
 impl Client {
@@ -319,12 +328,13 @@ impl Client {
     }
 
     /// Returns the same client for calls whose responses are small or already reserved. They never
-    /// wait for memory.
+    /// wait for memory or for a rate limit.
     pub(super) fn unbudgeted(&self) -> Self {
         let unlimited = Share::new(&self.service.admission.unlimited);
         Self {
             unsent: Arc::clone(&unlimited),
             watching: unlimited,
+            is_metered: false,
             ..self.clone()
         }
     }
@@ -351,7 +361,11 @@ impl Client {
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let turn = Arc::clone(&self.long_answers).acquire_owned().await;
+        let turns = self
+            .tenant
+            .get()
+            .map_or(&self.long_answers, |it| &it.long_answers);
+        let turn = Arc::clone(turns).acquire_owned().await;
         let done = offload(move || {
             // Kept to the end of the work, even if the client no longer waits for it.
             let _turn = turn;

@@ -73,9 +73,10 @@ impl Call<'_> {
                 self.proclaim(&claim, value).await?;
             }
         }
-        let mut waiting = Waiting(Some((self, claim.withdrawal(name))));
         let waiter = self.client.unbudgeted().outliving_token();
-        let revision = waiter.call(self.terms).await_turn(name, &claim).await?;
+        let call = waiter.call(self.terms);
+        let mut waiting = Waiting(Some((call, claim.withdrawal(name))));
+        let revision = call.await_turn(name, &claim).await?;
         waiting.0 = None;
         Ok((if result.succeeded { revision } else { joined }, claim))
     }

@@ -7,6 +7,7 @@
 
 use quorate_kv as kv;
 use quorate_kv::auth::AuthError;
+use quorate_kv::keyspace::KeyspaceError;
 use quorate_member::{AdminError, RequestError};
 use std::borrow::Cow;
 
@@ -198,6 +199,18 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
     "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",
 );
 
+/// Clients retry on this code, so they come back when the keyspace is resumed.
+pub const KEYSPACE_SUSPENDED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this keyspace is suspended; ask the cluster's administrator to resume it",
+);
+
+/// Ends a watch stream whose client has joined or left a keyspace.
+pub const KEYSPACE_CHANGED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: the keyspace of this client has changed; start the watch again",
+);
+
 impl From<kv::Error> for Status {
     fn from(error: kv::Error) -> Self {
         match &error {
@@ -213,6 +226,7 @@ impl From<kv::Error> for Status {
             kv::Error::LeaseNotFound => LEASE_NOT_FOUND,
             kv::Error::LeaseExists => LEASE_EXISTS,
             kv::Error::Auth(error) => (*error).into(),
+            kv::Error::Keyspace(error) => error.into(),
             kv::Error::NoSpace => NO_SPACE,
             kv::Error::Corrupt => CORRUPT,
             kv::Error::MemberIdExists => MEMBER_EXISTS,
@@ -230,6 +244,28 @@ impl From<kv::Error> for Status {
             // Another member may well be able to.
             kv::Error::Unreadable(_) => Self::new(Code::Unavailable, format!("quorate: {error}")),
         }
+    }
+}
+
+impl From<&KeyspaceError> for Status {
+    fn from(error: &KeyspaceError) -> Self {
+        let code = match error {
+            KeyspaceError::Suspended => return KEYSPACE_SUSPENDED,
+            KeyspaceError::InvalidName
+            | KeyspaceError::InvalidClients
+            | KeyspaceError::RootClient => Code::InvalidArgument,
+            KeyspaceError::Exists(_) => Code::AlreadyExists,
+            KeyspaceError::NotFound(_) => Code::NotFound,
+            KeyspaceError::Changed(_) => Code::Aborted,
+            KeyspaceError::ClientTaken { .. }
+            | KeyspaceError::TooMany
+            | KeyspaceError::PrefixInUse(_)
+            | KeyspaceError::NotEmpty(_)
+            | KeyspaceError::AuthDisabled
+            | KeyspaceError::AuthRequired
+            | KeyspaceError::Level(_) => Code::FailedPrecondition,
+        };
+        Self::new(code, format!("quorate: {error}"))
     }
 }
 

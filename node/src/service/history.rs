@@ -14,7 +14,12 @@ impl Call<'_> {
 
     /// Returns the first revision that can still be watched, or `None` while there is no state.
     pub(crate) fn compact_revision(self) -> Option<Revision> {
-        Some(self.client.service.handle.reader()?.compact_revision())
+        Some(
+            self.client
+                .reader(Request::RevisionAt)
+                .ok()?
+                .compact_revision(),
+        )
     }
 
     /// Returns the latest revision at a time, which is given in ms since 1970.
@@ -32,11 +37,12 @@ impl Call<'_> {
         key: Bytes,
         limit: usize,
     ) -> Result<(Vec<KeyChange>, Revision), Status> {
-        let interval = Interval::Key(key.clone());
-        let _room = self.enter(Request::Changes(&interval)).await?;
-        if key.is_empty() {
+        let mut interval = Interval::Key(key);
+        let entered = self.enter(Request::Changes(&interval)).await?;
+        if interval.start().is_empty() {
             return Err(errors::KEY_NOT_PROVIDED);
         }
+        entered.scope.inbound(&mut interval);
         let reader = self
             .client
             .fresh_reader(Request::Changes(&interval))
@@ -44,7 +50,7 @@ impl Call<'_> {
         // Each change is read from disk.
         let changes = move || {
             Ok((
-                reader.history(&key, limit)?,
+                reader.history(interval.start(), limit)?,
                 reader.compact_revision().max(Revision(0)),
             ))
         };

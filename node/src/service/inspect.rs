@@ -52,11 +52,15 @@ pub struct Rights {
 
 impl Call<'_> {
     /// One level of the keys, taken as a tree. An empty delimiter means `/`.
-    pub async fn children(self, browse: Browse, delimiter: Bytes) -> Result<Page, Status> {
+    pub async fn children(self, mut browse: Browse, delimiter: Bytes) -> Result<Page, Status> {
         let delimiter = Some(delimiter).filter(|it| !it.is_empty());
         let delimiter = delimiter.unwrap_or(Bytes::from_static(b"/"));
-        self.browse(move |reader, visible| Ok(reader.children(&browse, &delimiter, visible)?))
-            .await
+        let entered = self.enter(Request::Children).await?;
+        entered.scope.inbound(&mut browse);
+        let reader = self.client.fresh_reader(Request::Children).await?;
+        let visible = reader.granted(self.client.credentials.as_ref())?.reads;
+        let list = move || Ok(reader.children(&browse, &delimiter, &visible)?);
+        entered.scope.outbound(self.offload(list).await?)
     }
 
     /// Returns one page of the keys that contain `text`. With `in_values`, values match too.
@@ -148,7 +152,7 @@ impl Call<'_> {
 
     /// Returns the caller's user name and permissions, and whether auth is enabled.
     pub async fn rights(self) -> Result<Rights, Status> {
-        let _room = self.enter(Request::Status).await?;
+        let _room = self.enter(Request::Overview).await?;
         let (reader, credentials) = (self.client.service.reader()?, &self.client.credentials);
         Ok(Rights {
             is_auth_enabled: reader.auth().status.enabled,
@@ -161,7 +165,8 @@ impl Call<'_> {
     /// Where this member stands, and what its operator said how many ms ago.
     pub async fn overview(self) -> Result<(Standing, Option<(Arc<str>, u64)>), Status> {
         let service = &self.client.service;
-        let standing = self.status().await?;
+        let _room = self.enter(Request::Overview).await?;
+        let standing = service.standing();
         let briefing = service.briefing.lock().clone();
         let aged = |it: Briefing| (it.status, service.now_ms() - it.at_ms);
         Ok((standing, briefing.map(aged)))

@@ -7,10 +7,12 @@
 use super::budget::{Held, SMALL_BYTES};
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
+use super::keyspace::Scope;
 use super::maintenance::Shortage;
 use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
+use quorate_kv::keyspace::KeyspaceOp;
 use quorate_kv::{
     Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
     RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
@@ -39,19 +41,19 @@ impl Call<'_> {
         request: RangeRequest,
         make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let _room = self.enter(Request::Range(&request)).await?;
+        let entered = self.enter(Request::Range(&request)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
-        let answer = range(self.client, &mut stopwatch, request, make).await;
+        let answer = range(self.client, &entered.scope, &mut stopwatch, request, make).await;
         stopwatch.stop(Timed::Range, &answer);
         answer
     }
 
     /// Writes one key, like etcd's `Put`. Returns the new store revision with the result.
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
-        let _room = self.enter(Request::Put(&put)).await?;
+        let entered = self.enter(Request::Put(&put)).await?;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
-        let answer = write_put(self.client, &mut stopwatch, put).await;
+        let answer = write_put(self.client, &entered.scope, &mut stopwatch, put).await;
         stopwatch.stop(Timed::Put, &answer);
         answer
     }
@@ -61,29 +63,29 @@ impl Call<'_> {
         self,
         delete: DeleteRange,
     ) -> Result<(Revision, DeleteRangeResult), Status> {
-        let _room = self.enter(Request::DeleteRange(&delete)).await?;
+        let entered = self.enter(Request::DeleteRange(&delete)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
-        let answer = write_delete(self.client, &mut stopwatch, delete).await;
+        let answer = write_delete(self.client, &entered.scope, &mut stopwatch, delete).await;
         stopwatch.stop(Timed::DeleteRange, &answer);
         answer
     }
 
     /// Runs a transaction: without the log when it only reads.
     pub async fn txn(self, txn: Txn) -> Result<(Revision, TxnResult), Status> {
-        let _room = self.enter(Request::Txn(&txn)).await?;
+        let entered = self.enter(Request::Txn(&txn)).await?;
         let service = &self.client.service;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, first_key(&txn));
         count_ops(service, &txn);
         let (kind, answer) = if txn.is_read_only() {
             (
                 Timed::ReadonlyTxn,
-                read_txn(self.client, &mut stopwatch, txn).await,
+                read_txn(self.client, &entered.scope, &mut stopwatch, txn).await,
             )
         } else {
             (
                 Timed::Txn,
-                write_txn(self.client, &mut stopwatch, txn).await,
+                write_txn(self.client, &entered.scope, &mut stopwatch, txn).await,
             )
         };
         stopwatch.stop(kind, &answer);
@@ -91,13 +93,20 @@ impl Call<'_> {
     }
 
     /// Forgets old revisions; with `physical` it also waits until this member has done it. Returns
-    /// the store's revision.
+    /// the store's revision. For the client of a keyspace, it only hides them from that keyspace.
     pub async fn compact(self, compact: Compact) -> Result<Revision, Status> {
-        let _room = self.enter(Request::Compact).await?;
+        let entered = self.enter(Request::Compact).await?;
         let service = &self.client.service;
         let Compact { revision, physical } = compact;
         let stopwatch = Stopwatch::start(self.client, Phase::Quorum, Bytes::new());
-        let answer = propose(self.client, Op::Compact(compact)).await;
+        let (op, physical) = match entered.scope.keyspace() {
+            None => (Op::Compact(compact), physical),
+            Some(keyspace) => {
+                let name = Arc::clone(&keyspace.name);
+                (Op::Keyspace(KeyspaceOp::Compact { name, revision }), false)
+            }
+        };
+        let answer = propose(self.client, op).await;
         stopwatch.stop(Timed::Compaction, &answer);
         answer?;
         let mut reader = service.reader()?;
@@ -113,37 +122,43 @@ impl Call<'_> {
 
 async fn range<T: Send + 'static>(
     client: &Client,
+    scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
-    request: RangeRequest,
+    mut request: RangeRequest,
     make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
     let service = &client.service;
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
+    scope.inbound(&mut request);
     service.before_read(request.serializable).await?;
     let reader = client.reader(Request::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
     if is_one_key && !client.unsent.is_used_up() {
         stopwatch.enter(Phase::Read);
-        return Ok(make(reader.range(&request)?, &member));
+        return Ok(make(scope.outbound(reader.range(&request)?)?, &member));
     }
     stopwatch.enter(Phase::Room);
     let room = room(client, &reader, &request).await?;
     stopwatch.enter(Phase::Read);
-    let work = move || Ok(make(reader.range(&request)?, &member));
+    let scope = scope.clone();
+    let work = move || Ok(make(scope.outbound(reader.range(&request)?)?, &member));
     answer(client, room, work).await
 }
 
 async fn write_put(
     client: &Client,
+    scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
-    put: Put,
+    mut put: Put,
 ) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
     count_put(service, &put);
+    let _pending = scope.admit_write(service, quota::put_cost(&put)).await?;
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
+    scope.inbound(&mut put);
     let _room = if put.prev_kv {
         stopwatch.enter(Phase::Room);
         room_for_write(client, &put).await?
@@ -151,20 +166,24 @@ async fn write_put(
         None
     };
     stopwatch.enter(Phase::Quorum);
-    match propose(client, Op::Put(put)).await? {
-        (revision, Response::Put(result)) => Ok((revision, result)),
+    let op = Op::Put(put);
+    scope.charge_copies(service, &op);
+    match propose(client, op).await? {
+        (revision, Response::Put(result)) => Ok((revision, scope.outbound(result)?)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
 async fn write_delete(
     client: &Client,
+    scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
-    delete: DeleteRange,
+    mut delete: DeleteRange,
 ) -> Result<(Revision, DeleteRangeResult), Status> {
     let service = &client.service;
     service.metrics.server.delete_ops.inc();
     validate::delete_range(&delete)?;
+    scope.inbound(&mut delete);
     let _room = if delete.prev_kv {
         stopwatch.enter(Phase::Room);
         room_for_write(client, &delete).await?
@@ -173,38 +192,46 @@ async fn write_delete(
     };
     stopwatch.enter(Phase::Quorum);
     match propose(client, Op::DeleteRange(delete)).await? {
-        (revision, Response::DeleteRange(result)) => Ok((revision, result)),
+        (revision, Response::DeleteRange(result)) => Ok((revision, scope.outbound(result)?)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
 async fn write_txn(
     client: &Client,
+    scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
-    txn: Txn,
+    mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
-    service.check_quota(quota::txn_cost(&txn)).await?;
+    let cost_bytes = quota::txn_cost(&txn);
+    let _pending = scope.admit_write(service, cost_bytes).await?;
+    service.check_quota(cost_bytes).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
+    scope.inbound(&mut txn);
     if let Some(reader) = service.handle.reader() {
         reader.check_scans(&txn)?;
     }
     stopwatch.enter(Phase::Room);
     let _room = room_for_write(client, &txn).await?;
     stopwatch.enter(Phase::Quorum);
-    match propose(client, Op::Txn(txn)).await? {
-        (revision, Response::Txn(result)) => Ok((revision, result)),
+    let op = Op::Txn(txn);
+    scope.charge_copies(service, &op);
+    match propose(client, op).await? {
+        (revision, Response::Txn(result)) => Ok((revision, scope.outbound(result)?)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
 async fn read_txn(
     client: &Client,
+    scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
-    txn: Txn,
+    mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &client.service;
     validate::txn(&txn, service.config.max_txn_ops)?;
+    scope.inbound(&mut txn);
     stopwatch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
     stopwatch.enter(Phase::Room);
@@ -213,7 +240,8 @@ async fn read_txn(
     let mut room = room(client, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
     stopwatch.enter(Phase::Read);
-    answer(client, room, move || Ok(reader.txn(&txn)?)).await
+    let (revision, result) = answer(client, room, move || Ok(reader.txn(&txn)?)).await?;
+    Ok((revision, scope.outbound(result)?))
 }
 
 struct Room {

@@ -7,6 +7,7 @@ use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
+use std::sync::Arc;
 
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -29,8 +30,12 @@ impl Call<'_> {
     /// Grants a lease of `ttl` seconds, but long enough to outlast an election. With ID 0 one is
     /// chosen. Returns ID and TTL.
     pub async fn grant(self, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, u64), Status> {
-        let _room = self.enter(Request::Grant).await?;
+        let entered = self.enter(Request::Grant).await?;
         let service = &self.client.service;
+        let _pending = entered
+            .scope
+            .admit_write(service, quota::LEASE_BYTES)
+            .await?;
         service.check_quota(quota::LEASE_BYTES).await?;
         if ttl > TTL_MAX {
             return Err(errors::LEASE_TTL_TOO_LARGE);
@@ -60,9 +65,10 @@ impl Call<'_> {
     /// Returns for how many seconds the lease lasts at least, counted from before this call;
     /// `None` when it has ended.
     pub async fn keep_alive(self, id: LeaseId) -> Result<(Revision, Option<u64>), Status> {
-        let _room = self.enter(Request::KeepAlive(id)).await?;
+        let entered = self.enter(Request::KeepAlive(id)).await?;
         let service = &self.client.service;
         let known = service.handle.reader().and_then(|it| it.lease(id));
+        let known = known.filter(|it| it.is_visible_in(entered.scope.keyspace().map(Arc::as_ref)));
         let renewed = match known {
             Some(lease) if lease.remaining_ms.is_none() => service.handle.ask_lease(id, true).await,
             _ => None,
@@ -96,7 +102,7 @@ impl Call<'_> {
         with_keys: bool,
     ) -> Result<(Revision, Option<TimeToLive>), Status> {
         let asked = Request::TimeToLive { id, with_keys };
-        let _room = self.enter(asked).await?;
+        let entered = self.enter(asked).await?;
         let service = &self.client.service;
         // The leader may have seen it end a moment before us, or have just taken over.
         for _ in 0..3 {
@@ -126,6 +132,7 @@ impl Call<'_> {
             }
             if let Some(remaining_ms) = service.handle.ask_lease(id, false).await {
                 let (remaining, granted) = (remaining_ms / 1000, lease.ttl);
+                let keys = entered.scope.outbound(keys)?;
                 return Ok((
                     revision,
                     Some(TimeToLive {
@@ -141,9 +148,12 @@ impl Call<'_> {
 
     /// The leases that this member knows.
     pub async fn leases(self) -> Result<(Revision, Vec<LeaseId>), Status> {
-        let _room = self.enter(Request::Leases).await?;
-        let reader = self.client.service.reader()?;
-        let count = reader.lease_ids(LeaseId(i64::MIN), usize::MAX).len() as u64;
+        let entered = self.enter(Request::Leases).await?;
+        let mut reader = self.client.service.reader()?;
+        if let Some(keyspace) = entered.scope.keyspace() {
+            reader = Arc::new(reader.confined_to(Arc::clone(keyspace)));
+        }
+        let count = reader.leases().len() as u64;
         let _reserved = reserve(self.client, count * KEY_BYTES).await?;
         let ids = reader.leases().into_iter().map(|(id, _)| id);
         Ok((reader.revision(), ids.collect()))

@@ -105,10 +105,20 @@ impl Service {
 }
 
 impl Call<'_> {
-    /// Where this member stands; answered in every phase.
+    /// Where this member stands; answered in every phase. The client of a keyspace gets the size
+    /// and the quota of that keyspace.
     pub async fn status(self) -> Result<Standing, Status> {
-        let _room = self.enter(Request::Status).await?;
-        Ok(self.client.service.standing())
+        let entered = self.enter(Request::Status).await?;
+        let mut standing = self.client.service.standing();
+        if let Some((keyspace, stored)) = entered.scope.keyspace().zip(standing.stored.as_mut()) {
+            let usage = self.client.service.reader()?.usage(keyspace);
+            (stored.keys, stored.size_bytes, stored.in_use_bytes) =
+                (usage.keys, usage.bytes, usage.bytes);
+            stored.compact_revision = stored.compact_revision.max(keyspace.compacted);
+            let quota_bytes = Some(keyspace.settings.limits.quota_bytes).filter(|it| *it > 0);
+            standing.quota_bytes = quota_bytes.or(standing.quota_bytes);
+        }
+        Ok(standing)
     }
 
     /// Returns the status for etcd's `Status`, whose clients rely on the revision. It waits until

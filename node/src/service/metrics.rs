@@ -33,6 +33,7 @@ impl Service {
         }
         if let Some(reader) = self.handle.reader() {
             of.auth_revision.set(signed(reader.auth().status.revision));
+            self.update_keyspace_metrics(&reader);
         }
         let gauges = [
             &of.watch_streams,

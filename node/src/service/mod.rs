@@ -16,7 +16,7 @@
 //! representation.
 //!
 //! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`, `history`,
-//! `backup`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//! `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -32,6 +32,7 @@ pub mod errors;
 mod health;
 mod history;
 mod inspect;
+mod keyspace;
 mod kv;
 mod lease;
 mod maintenance;

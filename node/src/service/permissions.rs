@@ -3,7 +3,9 @@
 use super::call::{ApiVersion, Call, Client};
 use super::errors;
 use super::errors::Status;
+use super::keyspace::Scope;
 use super::overload::Admitted;
+use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{
     Access, DeleteRange, Identity, Interval, LeaseId, Put, RangeRequest, Reader, Revision, Txn,
 };
@@ -30,7 +32,9 @@ pub(super) enum Request<'a> {
     Watch(&'a Interval),
     Changes(&'a Interval),
     RevisionAt,
-    /// Each is shown what it may read.
+    /// One level of the key tree. Each caller is shown what it may read.
+    Children,
+    /// The console's other listings, likewise.
     Browse,
     SlowRequests,
     BackupStatus,
@@ -45,6 +49,8 @@ pub(super) enum Request<'a> {
     MemberList,
     MemberChange,
     Status,
+    /// The member's state and the caller's permissions, for the console.
+    Overview,
     Alarms,
     /// Changing alarms, defragmenting, hashing, downgrades, moving the leader, backups.
     Maintenance,
@@ -60,6 +66,14 @@ pub(super) enum Request<'a> {
     AuthListing,
     /// Changing users and roles, switching auth on and off.
     AuthManagement,
+    KeyspaceListing,
+    KeyspaceManagement,
+}
+
+/// A request that was let in. Dropping it frees its admission slot.
+pub(super) struct Entered<'a> {
+    _room: Admitted<'a>,
+    pub(super) scope: Scope,
 }
 
 impl<'a> Request<'a> {
@@ -80,9 +94,11 @@ impl<'a> Request<'a> {
             | Self::AuthStatus { has_token: true }
             | Self::Grant
             | Self::RevisionAt
+            | Self::Children
             | Self::Browse
             | Self::MemberList
             | Self::Status
+            | Self::Overview
             | Self::Alarms => Access::AnyUser,
             Self::Compact
             | Self::MemberChange
@@ -91,7 +107,47 @@ impl<'a> Request<'a> {
             | Self::SlowRequests
             | Self::BackupStatus
             | Self::AuthListing
-            | Self::AuthManagement => Access::Root,
+            | Self::AuthManagement
+            | Self::KeyspaceListing
+            | Self::KeyspaceManagement => Access::Root,
+        }
+    }
+
+    /// Whether a client of a keyspace may make this call.
+    fn is_served_in_keyspace(self) -> bool {
+        match self {
+            Self::Range(_)
+            | Self::Put(_)
+            | Self::DeleteRange(_)
+            | Self::Txn(_)
+            | Self::Compact
+            | Self::Watch(_)
+            | Self::Changes(_)
+            | Self::RevisionAt
+            | Self::Children
+            | Self::Grant
+            | Self::Revoke(_)
+            | Self::KeepAlive(_)
+            | Self::TimeToLive { .. }
+            | Self::Leases
+            | Self::MemberList
+            | Self::Status
+            | Self::Alarms
+            | Self::Authenticate
+            | Self::AuthStatus { .. } => true,
+            Self::Browse
+            | Self::Overview
+            | Self::SlowRequests
+            | Self::BackupStatus
+            | Self::MemberChange
+            | Self::Maintenance
+            | Self::Snapshot
+            | Self::User(_)
+            | Self::Role(_)
+            | Self::AuthListing
+            | Self::AuthManagement
+            | Self::KeyspaceListing
+            | Self::KeyspaceManagement => false,
         }
     }
 
@@ -107,11 +163,15 @@ impl<'a> Request<'a> {
             | Self::MemberChange
             | Self::Maintenance
             | Self::Snapshot
-            | Self::AuthManagement => true,
+            | Self::AuthManagement
+            | Self::KeyspaceManagement => true,
             Self::Range(_)
             | Self::Watch(_)
             | Self::Changes(_)
             | Self::RevisionAt
+            | Self::Children
+            | Self::Overview
+            | Self::KeyspaceListing
             | Self::Browse
             | Self::SlowRequests
             | Self::BackupStatus
@@ -130,7 +190,7 @@ impl<'a> Request<'a> {
 
     fn served_by(self) -> ServedBy {
         match self {
-            Self::Status => ServedBy::Nodes,
+            Self::Status | Self::Overview => ServedBy::Nodes,
             Self::Snapshot => ServedBy::Members,
             Self::Range(range) if range.serializable => ServedBy::Members,
             _ => ServedBy::Voters,
@@ -147,31 +207,62 @@ fn is_new(reader: &Reader) -> bool {
 }
 
 impl Client {
-    pub(super) fn authorize(&self, reader: &Reader, asked: Request<'_>) -> Result<(), Status> {
+    /// Checks a request for stored keys. Returns the keyspace to which the caller is confined.
+    pub(super) fn authorize(
+        &self,
+        reader: &Reader,
+        asked: Request<'_>,
+    ) -> Result<Option<Arc<Keyspace>>, Status> {
+        self.check(reader, asked, asked.access())
+    }
+
+    /// Checks a request as it arrives. The keys of a keyspace's client have no prefix yet, so they
+    /// are checked later, when they are read or applied.
+    fn authorize_arrival(
+        &self,
+        reader: &Reader,
+        asked: Request<'_>,
+    ) -> Result<Option<Arc<Keyspace>>, Status> {
+        let access = asked.access();
+        let is_confined = reader.keyspace_of(self.credentials.as_ref()).is_some();
+        if !is_confined || matches!(access, Access::Anybody) {
+            return self.check(reader, asked, access);
+        }
+        // The client may have left its keyspace since the line above.
+        let keyspace = self.check(reader, asked, Access::AnyUser)?;
+        keyspace.map(Some).ok_or(errors::PERMISSION_DENIED)
+    }
+
+    fn check(
+        &self,
+        reader: &Reader,
+        asked: Request<'_>,
+        access: Access<'_>,
+    ) -> Result<Option<Arc<Keyspace>>, Status> {
         if self.caller.identity == Identity::Node {
-            return Ok(());
+            return Ok(None);
         }
         if self.service.settings.awaits_auth()
             && is_new(reader)
-            && !matches!(asked, Request::Status)
+            && asked.served_by() != ServedBy::Nodes
         {
             return Err(errors::AWAITS_AUTH);
         }
-        let allowed = reader.authorize(self.credentials.as_ref(), asked.access());
-        allowed.map_err(|error| {
-            if self.has_bad_token {
-                errors::INVALID_TOKEN
-            } else {
-                error.into()
-            }
-        })
+        match reader.authorize(self.credentials.as_ref(), access) {
+            Ok(Some(_)) if !asked.is_served_in_keyspace() => Err(errors::PERMISSION_DENIED),
+            Ok(keyspace) => Ok(keyspace),
+            Err(_) if self.has_bad_token => Err(errors::INVALID_TOKEN),
+            Err(error) => Err(error.into()),
+        }
     }
 
-    /// The state to read from, once it says that the caller may.
+    /// Returns the state as the caller may see it, if that state allows the request.
     pub(super) fn reader(&self, asked: Request<'_>) -> Result<Arc<Reader>, Status> {
         let reader = self.service.reader()?;
-        self.authorize(&reader, asked)?;
-        Ok(reader)
+        Ok(match self.authorize(&reader, asked)? {
+            Some(keyspace) => Arc::new(reader.confined_to(keyspace)),
+            None => reader,
+        })
     }
 
     /// The same with everything in it that was acknowledged before this call.
@@ -181,44 +272,50 @@ impl Client {
     }
 
     /// Refuses what the caller may not do. This member may lag, so it catches up before it says no.
-    pub(super) async fn permit(&self, asked: Request<'_>) -> Result<(), Status> {
+    pub(super) async fn permit(&self, asked: Request<'_>) -> Result<Scope, Status> {
         let check = || {
             self.service
                 .handle
                 .reader()
-                .map(|reader| self.authorize(&reader, asked))
+                .map(|reader| self.authorize_arrival(&reader, asked))
         };
-        match (check(), asked) {
-            (Some(Ok(())), _) => Ok(()),
+        let keyspace = match (check(), asked) {
+            (Some(Ok(keyspace)), _) => keyspace,
             // A node without a state may say so.
-            (None, Request::Status) => Ok(()),
+            (None, Request::Status | Request::Overview) => None,
             // These are checked again when they read, or are applied; but not against a setting.
+            // A caller with a name needs the state now, because it may have a keyspace.
             (
                 None,
                 Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_),
-            ) if !self.service.settings.awaits_auth() => Ok(()),
+            ) if !self.service.settings.awaits_auth() && self.credentials.is_none() => None,
             _ => {
                 // Without a quorum, what is known here decides.
                 let _ = self.service.handle.read_barrier().await;
-                check().unwrap_or(Err(errors::STATE_NOT_OPEN))
+                check().unwrap_or(Err(errors::STATE_NOT_OPEN))?
             }
-        }
+        };
+        Ok(self.scope(keyspace))
     }
 }
 
 impl<'a> Call<'a> {
     /// Lets the call in, or refuses it. Every call of etcd's API begins here.
-    pub(super) async fn enter(self, asked: Request<'_>) -> Result<Admitted<'a>, Status> {
+    pub(super) async fn enter(self, asked: Request<'_>) -> Result<Entered<'a>, Status> {
         let served_by = asked.served_by();
         if served_by != ServedBy::Nodes {
             self.await_start().await?;
         }
-        let room = self.admit(served_by)?;
+        let _room = self.admit(served_by)?;
         if self.client.is_read_only && asked.may_change_something() {
             return Err(errors::READ_ONLY);
         }
-        self.client.permit(asked).await?;
-        Ok(room)
+        let scope = self.client.permit(asked).await?;
+        // A rate limit must not end a lease. A watcher is counted when it is created.
+        if self.client.is_metered && !matches!(asked, Request::KeepAlive(_) | Request::Watch(_)) {
+            scope.admit_request().await?;
+        }
+        Ok(Entered { _room, scope })
     }
 
     /// Waits while the member starts. A call that requires a leader also waits for the first one.

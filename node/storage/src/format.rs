@@ -6,8 +6,8 @@ use crate::twin::{self, Small};
 use quorate_base::env::{Disk, OpenMode};
 use std::ops::RangeInclusive;
 
-/// The latest format. A directory gets it when its cluster leaves the first feature level.
-pub const CURRENT: u32 = 3;
+/// The latest format. A directory gets it when its cluster reaches the latest feature level.
+pub const CURRENT: u32 = 4;
 
 /// The formats that this version opens without a migration.
 pub const SUPPORTED: RangeInclusive<u32> = 2..=CURRENT;

@@ -140,7 +140,8 @@ pub fn have_ended(world: &World) -> Result<(), Violation> {
         count_only: true,
         ..RangeRequest::new(Interval::prefix(PREFIX.into()))
     };
-    for (_, machine) in world.members().iter().filter(|_| world.options.holders > 0) {
+    let has_leases = world.options.holders > 0 || world.options.has_keyspaces;
+    for (_, machine) in world.members().iter().filter(|_| has_leases) {
         let left = machine
             .reader()
             .map(|it| (it.leases(), it.range(&leased).map(|it| it.count)));

@@ -33,6 +33,7 @@ mod observer;
 mod options;
 mod permissions;
 mod revisions;
+mod tenants;
 mod threads;
 mod traps;
 mod upgrades;
@@ -141,6 +142,9 @@ fn history(world: &Arc<World>) -> Result<Summary, Violation> {
             *machine.caller.lock() = permissions::caller("root");
         }
         world.spawn(permissions::run);
+    }
+    if world.options.has_auth && world.options.has_keyspaces {
+        tenants::start(world);
     }
     let backups = world.options.has_backup.then(|| Backups::start(world));
     faults::start(world);

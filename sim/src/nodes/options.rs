@@ -70,6 +70,8 @@ pub struct Options {
     pub holders: u64,
     /// Whether auth is enabled, and permissions are granted and revoked.
     pub has_auth: bool,
+    /// Whether two tenants use keyspaces. They need auth.
+    pub has_keyspaces: bool,
     /// Whether the members back up to a bucket, which a standby follows.
     pub has_backup: bool,
     /// Of a thousand calls to the bucket, those that fail.
@@ -122,6 +124,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "bucket-outages": bucket_outages_ms = 0;
     "bucket-failures": bucket_failures = 0;
     "backup": has_backup = false;
+    "keyspaces": has_keyspaces = false;
     "auth": has_auth = false;
     "crash-states": crash_states = false;
     "stop-questions": stop_questions = false;
@@ -165,6 +168,9 @@ const FIRST_AUTH_SEED: u64 = 2_000_001;
 /// Earlier seeds have no backup, for the same reason.
 const FIRST_BACKUP_SEED: u64 = 5_000_001;
 
+/// Earlier seeds have no keyspaces, for the same reason.
+const FIRST_KEYSPACE_SEED: u64 = 8_000_001;
+
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
@@ -195,6 +201,7 @@ impl Options {
             self.flaps_ms = maybe(tape, 500, &[1000, 5000]);
             self.has_drill = !self.operator && tape.chance(500);
         }
+        self.has_keyspaces = self.seed >= FIRST_KEYSPACE_SEED && self.has_auth && self.has_levels;
     }
 }
 
@@ -231,6 +238,7 @@ impl Mixture for Options {
             operator: seed.is_multiple_of(OPERATOR_EVERY),
             compares: false,
             has_auth: false,
+            has_keyspaces: false,
             has_backup: false,
             bucket_failures: 0,
             bucket_outages_ms: 0,

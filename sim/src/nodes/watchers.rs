@@ -4,9 +4,12 @@
 //! then resumes from the same revisions on the next. Clients sometimes read slowly, and they
 //! request progress notifications.
 
-use super::clients::{entry, interval};
+use super::clients::{answer, entry, interval};
 use super::guarantees::{Change, Heard, Watched};
+use super::history::Request;
 use super::machine::Machine;
+use super::permissions::caller;
+use super::tenants::stored;
 use super::world::{Stage, World, sleep_ms};
 use crate::mixture::one_of;
 use crate::violation::{Violation, ensure};
@@ -39,7 +42,7 @@ pub fn run(world: &World, tape: &mut Tape) {
             };
         }
         let (machine, ms) = (world.any_machine(tape), tape.below(7000));
-        watchers = session(world, machine, watchers, ms, tape.next_u64());
+        watchers = session(world, machine, None, watchers, ms, tape.next_u64());
     }
 }
 
@@ -49,6 +52,7 @@ pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
     let watchers = session(
         world,
         machine,
+        None,
         vec![Watched {
             start,
             ..Watched::default()
@@ -69,9 +73,12 @@ pub fn catches_up(world: &World, machine: &Machine) -> Result<(), Violation> {
 }
 
 /// Returns the watchers with what they have heard. That is recorded at once: the process may die.
-fn session(
+///
+/// With a `tenant`, they watch in that keyspace, and are recorded with their stored keys.
+pub fn session(
     world: &World,
     machine: &Machine,
+    tenant: Option<&str>,
     watchers: Vec<Watched>,
     ms: u64,
     seed: u64,
@@ -80,7 +87,14 @@ fn session(
     let first = record.lock().len();
     let ours = first..first + watchers.len();
     record.lock().extend(watchers.clone());
-    machine.ask(move |client| async move {
+    let prefix = tenant.map(|name| stored(name, "")).unwrap_or_default();
+    let caller = tenant.map_or_else(|| machine.caller.lock().clone(), caller);
+    machine.serve(move |service| async move {
+        let client = service.client(caller);
+        if !prefix.is_empty() {
+            // The member must have applied the keyspace, or it may not know that auth is enabled.
+            answer(&client, Request::read_all(0, false)).await.ok()?;
+        }
         let (stream, mut tape) = (client.call(Terms::default()).watch().ok()?, Tape::new(seed));
         for watched in &watchers {
             let Watched {
@@ -91,7 +105,11 @@ fn session(
                 ..
             } = *watched;
             let (start, progress_notify) = (Revision(start), tape.chance(500));
-            let all = Watch::new(interval(watched.key.clone()));
+            let key = watched
+                .key
+                .as_ref()
+                .map(|key| key[prefix.len()..].to_owned());
+            let all = Watch::new(interval(key));
             stream
                 .create(Watch {
                     start,
@@ -107,7 +125,11 @@ fn session(
         let listen = async {
             loop {
                 for response in stream.next().await.ok()? {
-                    note(&response, &mut record.lock()[first..][..watchers.len()])?;
+                    note(
+                        &response,
+                        &prefix,
+                        &mut record.lock()[first..][..watchers.len()],
+                    )?;
                 }
                 if ms > 100 && tape.chance(100) {
                     clock.timer(Duration::from_millis(tape.below(2000))).await;
@@ -123,13 +145,13 @@ fn session(
 }
 
 /// `None` when the member has had no room for a watcher.
-fn note(response: &WatchResponse, watchers: &mut [Watched]) -> Option<()> {
+fn note(response: &WatchResponse, prefix: &str, watchers: &mut [Watched]) -> Option<()> {
     let heard = match &response.news {
         WatchPayload::Created => Heard::Created(response.revision.0),
         WatchPayload::Progress => Heard::Progress(response.revision.0),
         WatchPayload::Compacted(first) => Heard::Compacted(first.0),
         WatchPayload::Events { events, .. } => {
-            Heard::Events(events.iter().map(|it| change(&it.event)).collect())
+            Heard::Events(events.iter().map(|it| change(&it.event, prefix)).collect())
         }
         WatchPayload::Rejected(_) | WatchPayload::Canceled => return None,
     };
@@ -144,11 +166,11 @@ fn note(response: &WatchResponse, watchers: &mut [Watched]) -> Option<()> {
     Some(())
 }
 
-fn change(event: &Event) -> Change {
+fn change(event: &Event, prefix: &str) -> Change {
     let (key, after) = entry(&event.kv);
     Change {
         revision: after.modified,
-        key,
+        key: format!("{prefix}{key}"),
         before: event.prev_kv.as_ref().map(|kv| entry(kv).1),
         after: (!event.is_deletion()).then_some(after),
     }

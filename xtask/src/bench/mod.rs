@@ -10,6 +10,7 @@ mod chart;
 mod compare;
 mod control;
 mod failover;
+mod keyspaces;
 mod kubernetes;
 mod load;
 mod million;
@@ -131,10 +132,10 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     trials::run(stage, report)?;
-    for (name, trial) in backup::ALL.iter().chain(archive::ALL) {
+    for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL].concat() {
         if stage.selects(name) {
             println!("{name}");
-            let missed = trial(stage).with_context(|| *name)?;
+            let missed = trial(stage).context(name)?;
             report
                 .missed
                 .extend(missed.iter().map(|what| format!("{name}: {what}")));

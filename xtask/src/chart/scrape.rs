@@ -11,7 +11,9 @@ use super::tools::Tools;
 use crate::kube;
 use anyhow::{Context, Result, bail, ensure};
 use quorate_support::cluster::{self, Cluster};
+use quorate_support::keyspaces::Admin;
 use quorate_support::{shell, wait};
+use serde_json::json;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -28,7 +30,7 @@ const METRICS_PORT: u16 = 2382;
 /// What the live cluster is called, as the queries ask for it.
 const NAMESPACE: &str = "local";
 
-/// Three members on loopback that back up to a directory; the operator's queries are not asked.
+/// Three members on loopback with a backup and a keyspace. The operator's queries are not asked.
 pub fn local(tools: &Tools) -> Result<()> {
     let server = cluster::quorate()?;
     let dir = folder("scrape");
@@ -40,6 +42,7 @@ pub fn local(tools: &Tools) -> Result<()> {
         members.spawn(slot, &backup)?;
         members.wait_healthy()?;
     }
+    Admin::enable(members.endpoint(0))?.add_keyspace("shop", json!({"quota_bytes": 1 << 20}))?;
     let targets = (0..3).map(|slot| {
         let address = format!("127.0.0.1:{}", members.port(slot));
         (format!("demo-{slot}"), address)
@@ -50,7 +53,7 @@ pub fn local(tools: &Tools) -> Result<()> {
     // Whether the operator is up, only Prometheus itself says.
     questions.retain(|question| !question.expression.contains("job=\"quorate-operator\""));
     let endpoints = members.endpoints();
-    let load = || load(&server.program, &endpoints);
+    let load = || load(&server.program, &endpoints, &["--user=shop:shop"]);
     let open = prometheus.ask_all(&questions, load)?;
     report("members on loopback", questions.len(), &open)
 }
@@ -73,12 +76,15 @@ pub fn live(on: Option<&str>, profile: &str) -> Result<()> {
 }
 
 /// A cluster and an operator, in the network and with the credentials of a test cluster. The
-/// cluster has no bucket, so the queries about backup are not asked.
+/// cluster has no bucket and no keyspace, so the queries about those are not asked.
 pub fn inside(tools: &Tools) -> Result<()> {
     let dir = folder("live");
     std::fs::create_dir_all(&dir)?;
     let program = shell::target().join("image/quorate");
-    let questions = questions(|name| !name.contains("_backup_"), false)?;
+    let questions = questions(
+        |name| !name.contains("_backup_") && !name.contains("_keyspace_"),
+        false,
+    )?;
     install_crd()?;
     let _cluster = LiveCluster::start(&program, &dir)?;
     let config = format!(
@@ -99,7 +105,7 @@ pub fn inside(tools: &Tools) -> Result<()> {
         if rounds == 2 {
             kubectl(&["scale", "-n", NAMESPACE, "kvc/demo", "--replicas=4"])?;
         }
-        load(&program, &endpoints)
+        load(&program, &endpoints, &[])
     })?;
     report("operator and members on Kubernetes", questions.len(), &open)
 }
@@ -139,10 +145,11 @@ fn member_targets(members: impl IntoIterator<Item = (String, String)>) -> String
 }
 
 /// Some writes, reads and transactions, so that nothing is missing for want of traffic.
-fn load(program: &Path, endpoints: &str) -> Result<()> {
+fn load(program: &Path, endpoints: &str, flags: &[&str]) -> Result<()> {
     let run = |args: &[&str]| -> Result<()> {
         let output = Command::new(program)
             .args(args)
+            .args(flags)
             .arg(format!("--endpoints={endpoints}"))
             .stdin(Stdio::null())
             .output()?;

@@ -3,10 +3,11 @@
 //!
 //! Responses, revisions, status codes and error texts must be equal, and so must the events of a
 //! watch on all keys. Auth is enabled for half of the requests. Those come from root, from other
-//! users and from unauthenticated clients.
+//! users and from unauthenticated clients. A second run compares a keyspace with a whole etcd.
 
-use super::gateway::Gateway;
+use super::gateway::{Gateway, Response};
 use super::generated::{Generator, USERS};
+use super::keyspace;
 use anyhow::{Context, Result, bail};
 use quorate_support::cluster::{self, Cluster, Server};
 use quorate_support::etcd;
@@ -35,7 +36,27 @@ pub struct Options {
     pub seed: u64,
 }
 
+/// Each request with its response.
+pub(super) type Record = Vec<(String, String)>;
+
 pub fn run(options: &Options) -> Result<()> {
+    let Options { requests, seed } = *options;
+    let whole = |endpoint, _: &str| play(endpoint, options);
+    let confined =
+        |endpoint, server: &str| keyspace::play(endpoint, server != "etcd", requests / 4, seed);
+    if !(compare("the cluster", requests, whole)? && compare("a keyspace", requests / 4, confined)?)
+    {
+        bail!("to repeat: cargo xtask differential --seed {seed} --requests {requests}");
+    }
+    Ok(())
+}
+
+/// Plays the requests on both servers, prints the differences, and returns whether there are none.
+fn compare(
+    target: &str,
+    requests: usize,
+    play: impl Fn(String, &str) -> Result<Record>,
+) -> Result<bool> {
     let etcd = Server {
         name: "etcd",
         program: etcd::oracle()?.etcd,
@@ -49,7 +70,7 @@ pub fn run(options: &Options) -> Result<()> {
     let dir = std::env::temp_dir().join(format!("quorate-differential-{}", std::process::id()));
     let [theirs, ours] = [etcd, quorate].map(|server| {
         let cluster = Cluster::start(&server, &dir.join(server.name), BASE_PORT)?;
-        play(cluster.endpoint(0), options).with_context(|| server.name)
+        play(cluster.endpoint(0), server.name).with_context(|| server.name)
     });
     let _ = std::fs::remove_dir_all(&dir);
     let (theirs, ours) = (theirs?, ours?);
@@ -63,35 +84,40 @@ pub fn run(options: &Options) -> Result<()> {
         .iter()
         .filter(|(_, answer)| !answer.starts_with("200"))
         .count();
-    let Options { requests, seed } = options;
     println!(
-        "differential: {requests} requests, {refused} rejected; {} differences from etcd {}",
+        "differential: {requests} requests to {target}, {refused} rejected; {} differences from \
+         etcd {}",
         different.len(),
         etcd::VERSION
     );
-    if theirs != ours {
-        bail!("to repeat: cargo xtask differential --seed {seed} --requests {requests}");
-    }
-    Ok(())
+    Ok(theirs == ours)
 }
 
 /// One server's side.
 struct Session {
     gateway: Gateway,
     tokens: BTreeMap<&'static str, String>,
-    /// Each request with its answer.
-    record: Vec<(String, String)>,
+    record: Record,
     revision: i64,
 }
 
-fn play(endpoint: String, options: &Options) -> Result<Vec<(String, String)>> {
-    let gateway = Gateway::new(endpoint);
+/// Opens a watch on all keys, which stays open for a run of this many requests.
+pub(super) fn watch_everything(
+    gateway: &Gateway,
+    token: Option<&String>,
+    requests: usize,
+) -> Result<Response> {
     let everything =
         json!({"create_request": {"key": "AA==", "range_end": "AA==", "prev_kv": true}});
-    // This watch stays open for the whole run.
-    let timeout = REQUEST_TIMEOUT + Duration::from_millis(100) * u32::try_from(options.requests)?;
-    let mut all = gateway.post("watch", None, &everything, timeout)?;
+    let timeout = REQUEST_TIMEOUT + Duration::from_millis(400) * u32::try_from(requests)?;
+    let mut all = gateway.post("watch", token, &everything, timeout)?;
     all.message()?;
+    Ok(all)
+}
+
+fn play(endpoint: String, options: &Options) -> Result<Record> {
+    let gateway = Gateway::new(endpoint);
+    let mut all = watch_everything(&gateway, None, options.requests)?;
     let mut session = Session {
         gateway,
         tokens: BTreeMap::from([("forger", "abcdefghijklmnop.1".to_owned())]),
@@ -171,8 +197,7 @@ impl Session {
 
     fn ask(&mut self, who: &str, path: &str, body: &Value) -> Result<Value> {
         let request = format!("{}: {who} {path} {body}", self.record.len());
-        let (status, answers) = self
-            .exchange(who, path, body)
+        let (status, answers) = exchange(&self.gateway, self.tokens.get(who), path, body)
             .with_context(|| request.clone())?;
         let revision = answers[0]["header"]["revision"]
             .as_str()
@@ -184,27 +209,32 @@ impl Session {
         ));
         Ok(answers)
     }
+}
 
-    fn exchange(&self, who: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
-        let token = self.tokens.get(who);
-        let mut response = self.gateway.post(path, token, body, REQUEST_TIMEOUT)?;
-        let mut answers = Vec::new();
-        while let Some(answer) = response.message()? {
-            // After its creation a watch says all of the past at once, or that there is none.
-            let is_last =
-                path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
-            answers.push(answer);
-            if is_last {
-                break;
-            }
+/// Sends one request, and returns the HTTP status and the list of response messages.
+pub(super) fn exchange(
+    gateway: &Gateway,
+    token: Option<&String>,
+    path: &str,
+    body: &Value,
+) -> Result<(u16, Value)> {
+    let mut response = gateway.post(path, token, body, REQUEST_TIMEOUT)?;
+    let mut answers = Vec::new();
+    while let Some(answer) = response.message()? {
+        // After its creation a watch says all of the past at once, or that there is none.
+        let is_last =
+            path == "watch" && (answers.len() == 1 || answer["result"]["canceled"] == true);
+        answers.push(answer);
+        if is_last {
+            break;
         }
-        Ok((response.status, answers.into()))
     }
+    Ok((response.status, answers.into()))
 }
 
 /// Without what may differ: terms, tokens, the time that has passed, the order of sets, and the
 /// copy of an error's message that etcd has sent up to 3.5 and we still do.
-fn masked(path: &str, mut value: Value) -> Value {
+pub(super) fn masked(path: &str, mut value: Value) -> Value {
     match &mut value {
         Value::Array(all) => all.iter_mut().for_each(|it| *it = masked(path, it.take())),
         Value::Object(fields) => fields.retain(|name, field| {

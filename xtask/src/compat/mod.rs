@@ -8,6 +8,7 @@ mod coverage;
 pub mod differential;
 pub mod gateway;
 mod generated;
+mod keyspace;
 mod mask;
 mod moving;
 mod player;

@@ -37,6 +37,8 @@ pub struct Tools {
     pub kubernetes: PathBuf,
     /// The writer that measures a failover.
     pub failover: PathBuf,
+    /// The load of many tenants.
+    pub tenants: PathBuf,
 }
 
 struct Program {
@@ -94,6 +96,7 @@ pub fn tools() -> Result<Tools> {
         load: build(&go::cache()?, &load)?,
         kubernetes: client("etcd-kubernetes", include_str!("kubernetes.go"))?,
         failover: client("etcd-failover", include_str!("failover.go"))?,
+        tenants: client("etcd-tenants", include_str!("tenants.go"))?,
     })
 }
 

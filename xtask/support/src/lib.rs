@@ -7,6 +7,7 @@ pub mod etcd;
 pub mod fixtures;
 pub mod go;
 pub mod http;
+pub mod keyspaces;
 pub mod packages;
 pub mod releases;
 pub mod s3;

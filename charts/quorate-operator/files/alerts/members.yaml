@@ -344,3 +344,28 @@ groups:
           summary: The standby {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} behind.
           description: The source cluster has stopped archiving, or the standby cannot read the archive. A promotion could lose the writes since then.
           runbook_url: docs/runbook.md#quoratestandbybehind
+  - name: quorate-keyspaces
+    rules:
+      - alert: QuorateKeyspaceQuotaNearlyUsed
+        expr: |
+          max by (namespace, cluster, keyspace) (
+            quorate_keyspace_bytes{job="quorate-member"} / (quorate_keyspace_quota_bytes{job="quorate-member"} > 0)
+          ) > 0.9
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.
+          description: At the quota, its puts and lease grants are rejected. Other keyspaces are not affected. Delete keys or raise its quota.
+          runbook_url: docs/runbook.md#quoratekeyspacequotanearlyused
+      - alert: QuorateKeyspaceThrottled
+        expr: |
+          sum by (namespace, cluster, keyspace) (rate(quorate_keyspace_throttled_total{job="quorate-member"}[5m]))
+            / sum by (namespace, cluster, keyspace) (rate(quorate_keyspace_requests_total{job="quorate-member"}[5m])) > 0.1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} is at its rate limit.
+          description: More than a tenth of its requests are delayed or rejected. Reduce its load or raise its limits.
+          runbook_url: docs/runbook.md#quoratekeyspacethrottled

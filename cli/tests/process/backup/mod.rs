@@ -4,6 +4,7 @@ mod fixture;
 mod interrupt;
 mod live;
 mod outage;
+mod tenant;
 
 use crate::guard;
 use serde_json::Value;

@@ -76,14 +76,19 @@ impl Auth {
         Ok(self.roles.get(name).ok_or(AuthError::RoleNotFound)?)
     }
 
-    /// Refuses credentials that a change has made void.
+    /// Rejects a token that a later change has invalidated. A certificate is always valid.
+    pub(super) fn check_token(&self, credentials: &Credentials) -> Result<(), AuthError> {
+        let is_valid = credentials.revision.is_none_or(|revision| {
+            let user = self.user(&credentials.user);
+            user.is_ok_and(|it| revision >= it.since.max(self.status.since))
+        });
+        require(is_valid, AuthError::InvalidToken)
+    }
+
+    /// Returns the permissions of a caller whose credentials are valid.
     pub(super) fn rights(&self, credentials: &Credentials) -> Result<&Rights, AuthError> {
+        self.check_token(credentials)?;
         let account = self.users.get(&*credentials.user);
-        if let Some(revision) = credentials.revision {
-            let is_valid =
-                account.is_some_and(|it| revision >= it.user.since.max(self.status.since));
-            require(is_valid, AuthError::InvalidToken)?;
-        }
         let Account { user, rights } = account.ok_or(AuthError::Denied)?;
         Ok(rights.get_or_init(|| {
             let mut rights = Rights {

@@ -3,6 +3,7 @@
 use super::Store;
 use crate::command::{Command, RequestId, Response};
 use crate::error::Error;
+use crate::keyspace::Keyspace;
 use crate::leases::{Lease, LeaseOp};
 use crate::types::LeaseId;
 use quorate_raft::mark;
@@ -18,6 +19,7 @@ impl Store {
         &mut self,
         op: &LeaseOp,
         command: &Command,
+        keyspace: Option<&Keyspace>,
     ) -> Result<Response, Error> {
         match *op {
             LeaseOp::Grant { id, ttl } => {
@@ -26,14 +28,20 @@ impl Store {
                 } else {
                     id
                 };
-                if self.lease(id).is_ok() {
+                if self.lease(id, None).is_ok() {
                     return Err(Error::LeaseExists);
                 }
-                Ok(self.write_lease(id, ttl, Some(ttl.saturating_mul(1000))))
+                let lease = Lease {
+                    ttl,
+                    remaining_ms: None,
+                    written: self.applied.index,
+                    owner: keyspace.map_or(0, |it| it.id),
+                };
+                Ok(self.write_lease(id, lease, Some(lease.ttl_ms())))
             }
-            LeaseOp::Renew(id) => Ok(self.write_lease(id, self.lease(id)?.ttl, None)),
+            LeaseOp::Renew(id) => Ok(self.write_lease(id, self.lease(id, keyspace)?, None)),
             LeaseOp::Revoke(id) => {
-                self.lease(id)?;
+                self.lease(id, keyspace)?;
                 self.revoke(id, command);
                 Ok(Response::Done)
             }
@@ -42,7 +50,9 @@ impl Store {
                 ref remaining,
             } => {
                 for &(id, remaining_ms) in remaining {
-                    let Ok(lease) = self.lease(id) else { continue };
+                    let Ok(lease) = self.lease(id, None) else {
+                        continue;
+                    };
                     if lease.written > seen {
                         mark!(
                             "lease: renewed while the leader lets it expire",
@@ -51,7 +61,7 @@ impl Store {
                     } else if remaining_ms == 0 {
                         self.revoke(id, command);
                     } else {
-                        self.write_lease(id, lease.ttl, Some(remaining_ms));
+                        self.write_lease(id, lease, Some(remaining_ms));
                     }
                 }
                 Ok(Response::Done)
@@ -59,36 +69,29 @@ impl Store {
         }
     }
 
-    fn lease(&self, id: LeaseId) -> Result<Lease, Error> {
-        self.shared
-            .state
-            .read()
-            .leases
-            .get(id)
-            .ok_or(Error::LeaseNotFound)
+    fn lease(&self, id: LeaseId, keyspace: Option<&Keyspace>) -> Result<Lease, Error> {
+        let lease = self.shared.state.read().leases.visible(id, keyspace);
+        lease.ok_or(Error::LeaseNotFound)
     }
 
     /// Positive, and as unlikely to have been used before as the name of the request.
     fn unused_id(&self, request: RequestId) -> LeaseId {
         let first = request.member.wrapping_add(request.counter) % (1 << 61) + (1 << 62);
         let mut id = LeaseId(first.cast_signed());
-        while self.lease(id).is_ok() {
+        while self.lease(id, None).is_ok() {
             id.0 += 1;
         }
         id
     }
 
-    fn write_lease(&mut self, id: LeaseId, ttl: u64, remaining_ms: Option<u64>) -> Response {
-        let written = self.applied.index;
-        self.save_lease(
-            id,
-            Some(Lease {
-                ttl,
-                remaining_ms,
-                written,
-            }),
-        );
-        Response::Lease { id, ttl }
+    fn write_lease(&mut self, id: LeaseId, lease: Lease, remaining_ms: Option<u64>) -> Response {
+        let lease = Lease {
+            remaining_ms,
+            written: self.applied.index,
+            ..lease
+        };
+        self.save_lease(id, Some(lease));
+        Response::Lease { id, ttl: lease.ttl }
     }
 
     /// Deletes the keys of a lease in one revision, and the lease.
@@ -102,7 +105,7 @@ impl Store {
         self.save_lease(id, None);
     }
 
-    fn save_lease(&mut self, id: LeaseId, lease: Option<Lease>) {
+    pub(super) fn save_lease(&mut self, id: LeaseId, lease: Option<Lease>) {
         self.save_row(MetaKind::Lease, &id, lease.as_ref());
         self.shared.state.write().leases.set(id, lease);
         self.lease_changes.push((id, lease));

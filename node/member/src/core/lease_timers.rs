@@ -143,6 +143,7 @@ mod tests {
                 ttl,
                 remaining_ms,
                 written,
+                owner: 0,
             }),
             0,
         );

@@ -7,6 +7,7 @@ use super::backup;
 use super::convert;
 use super::health;
 use super::inspect;
+use super::keyspace;
 use super::methods::Rpc;
 use super::protobuf::{decode, encode};
 use super::txn_wire;
@@ -90,6 +91,7 @@ pub async fn answer(
         Rpc::BackupStatus | Rpc::BackupWait | Rpc::BackupKeep => {
             Box::pin(backup::answer(call, rpc, message)).await
         }
+        Rpc::Keyspace(rpc) => Box::pin(keyspace::answer(call, rpc, message)).await,
         Rpc::Inspect(rpc) => Box::pin(inspect::answer(context, call, rpc, message)).await,
         Rpc::Auth(rpc) => Box::pin(auth::answer(service, call, rpc, message)).await,
         Rpc::HealthCheck => encode(&health::check(service, &decode(message)?)?),

@@ -52,6 +52,7 @@ pub enum Rpc {
     BackupStatus,
     BackupWait,
     BackupKeep,
+    Keyspace(KeyspaceRpc),
     Inspect(InspectRpc),
     HealthCheck,
     HealthList,
@@ -81,6 +82,13 @@ pub enum AuthRpc {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyspaceRpc {
+    List,
+    Set,
+    Remove,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InspectRpc {
     Children,
     Search,
@@ -102,6 +110,7 @@ pub enum Kind {
 
 use AuthRpc::*;
 use InspectRpc::*;
+use KeyspaceRpc::*;
 use Kind::{BidiStream, ServerStream, Unary};
 
 type Row = (&'static str, Kind, Rpc, &'static str);
@@ -201,6 +210,11 @@ const METHODS: &[Row] = rows! {
         Status: Unary BackupStatus "/backup/status";
         Wait: Unary BackupWait "/backup/wait";
         Keep: Unary BackupKeep "/backup/keep";
+    }
+    "quorate.keyspace.v1.Keyspaces" {
+        List: Unary Keyspace(List) "/keyspace/list";
+        Set: Unary Keyspace(Set) "/keyspace/set";
+        Remove: Unary Keyspace(Remove) "/keyspace/remove";
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";

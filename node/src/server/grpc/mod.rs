@@ -17,6 +17,7 @@ pub mod dispatch;
 pub mod frame;
 pub mod health;
 pub mod inspect;
+mod keyspace;
 pub mod methods;
 pub mod protobuf;
 pub mod reflection;

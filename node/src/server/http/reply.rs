@@ -121,6 +121,10 @@ impl From<Status> for Problem {
                 StatusCode::BAD_REQUEST,
                 "That part of the history has been compacted. Request a later revision or time.",
             ),
+            _ if status == errors::KEYSPACE_SUSPENDED => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "Nothing was changed. Retry when the keyspace has been resumed.",
+            ),
             Code::PermissionDenied => (
                 StatusCode::FORBIDDEN,
                 "Nothing was changed. Ask an administrator to grant a role that covers these keys.",
@@ -138,7 +142,8 @@ impl From<Status> for Problem {
             Code::ResourceExhausted => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "Nothing was changed. Reduce the request rate and retry. If the database space is \
-                 exceeded, delete keys, compact, and run `quorate alarm disarm`.",
+                 exceeded, delete keys, compact, and run `quorate alarm disarm`. In a keyspace, \
+                 delete keys or ask for a larger quota.",
             ),
             Code::NotFound => (
                 StatusCode::NOT_FOUND,

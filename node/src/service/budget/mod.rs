@@ -5,6 +5,8 @@
 //! it, so there are two more rules. Every connection has a small allowance that does not depend on
 //! the others. A request that finds no free memory evicts the transfer that has been stalled
 //! longest.
+//!
+//! The connections of a keyspace form a group, which together may hold as much as one connection.
 
 mod stalls;
 
@@ -14,8 +16,8 @@ use bytes::Bytes;
 use prometheus::IntCounter;
 use quorate_base::env::{Clock, within};
 use stalls::Stalls;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -69,6 +71,8 @@ impl Budget {
 pub(crate) struct Share {
     budget: Arc<Budget>,
     held: AtomicUsize,
+    /// The bytes that all shares of its group hold.
+    group: OnceLock<Arc<AtomicUsize>>,
 }
 
 impl Share {
@@ -76,13 +80,24 @@ impl Share {
         Arc::new(Self {
             budget: Arc::clone(budget),
             held: AtomicUsize::new(0),
+            group: OnceLock::new(),
         })
     }
 
-    /// Whether this connection holds all it may: two loads, for those who ask before every answer.
+    /// Adds this share to a group, unless it has one. Later reservations count toward the group.
+    pub(crate) fn join(&self, group: &Arc<AtomicUsize>) {
+        self.group.get_or_init(|| Arc::clone(group));
+    }
+
+    fn held_with_group(&self) -> usize {
+        let group = self.group.get().map_or(0, |it| it.load(Ordering::Relaxed));
+        group.max(self.held.load(Ordering::Relaxed))
+    }
+
+    /// Whether this connection holds all it may. It is cheap enough to call before every response.
     pub(crate) fn is_used_up(&self) -> bool {
         let left = self.budget.bytes_max.saturating_sub(self.budget.held());
-        self.held.load(Ordering::Relaxed) >= left
+        self.held_with_group() >= left
     }
 
     pub(crate) fn is_held(&self) -> bool {
@@ -102,7 +117,8 @@ impl Share {
     fn fits(&self, bytes: usize, held_by_all: usize) -> bool {
         let (budget, mine) = (&self.budget, self.held.load(Ordering::Relaxed) + bytes);
         mine <= budget.allowance_bytes
-            || mine <= budget.bytes_max.saturating_sub(held_by_all + bytes)
+            || self.held_with_group() + bytes
+                <= budget.bytes_max.saturating_sub(held_by_all + bytes)
     }
 
     /// More than a connection may ever hold counts as all of that. It has its turn when no other
@@ -136,6 +152,7 @@ impl Share {
         Held {
             share: Arc::clone(self),
             bytes: 0,
+            grouped_bytes: 0,
         }
     }
 }
@@ -144,6 +161,8 @@ impl Share {
 pub(crate) struct Held {
     share: Arc<Share>,
     bytes: usize,
+    /// The part of `bytes` that was reserved after the share joined its group.
+    grouped_bytes: usize,
 }
 
 impl Held {
@@ -153,8 +172,7 @@ impl Held {
         let grown = |held| share.fits(bytes, held).then_some(held + bytes);
         let taken = (share.budget.held).fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown);
         if taken.is_ok() {
-            self.share.held.fetch_add(bytes, Ordering::Relaxed);
-            self.bytes += bytes;
+            self.add_to_share(bytes);
         }
         taken.is_ok()
     }
@@ -202,6 +220,11 @@ impl Held {
         }
         self.bytes -= bytes;
         self.share.held.fetch_sub(bytes, Ordering::Relaxed);
+        if let Some(group) = self.share.group.get() {
+            let grouped = bytes.min(self.grouped_bytes);
+            self.grouped_bytes -= grouped;
+            group.fetch_sub(grouped, Ordering::Relaxed);
+        }
         let budget = &self.share.budget;
         budget.held.fetch_sub(bytes, Ordering::Relaxed);
         budget.freed.notify_waiters();
@@ -209,8 +232,16 @@ impl Held {
 
     fn add(&mut self, bytes: usize) {
         self.share.budget.held.fetch_add(bytes, Ordering::Relaxed);
+        self.add_to_share(bytes);
+    }
+
+    fn add_to_share(&mut self, bytes: usize) {
         self.share.held.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
+        if let Some(group) = self.share.group.get() {
+            group.fetch_add(bytes, Ordering::Relaxed);
+            self.grouped_bytes += bytes;
+        }
     }
 }
 
@@ -262,6 +293,23 @@ mod tests {
         held.clear();
         assert_eq!(budget.held(), 0);
         assert!(!connections[0].is_used_up());
+    }
+
+    #[test]
+    fn a_group_of_connections_may_hold_as_much_as_one() {
+        let (budget, group) = (budget(1000), Arc::default());
+        let connections = [(); 10].map(|()| Share::new(&budget));
+        let mut early = connections[0].hold(10).unwrap();
+        connections.iter().for_each(|it| it.join(&group));
+        assert!(early.grow(10));
+        let pieces = connections
+            .iter()
+            .flat_map(|it| std::iter::from_fn(|| it.hold(10)));
+        let held = Vec::from_iter(pieces);
+        assert_eq!(budget.held(), 500);
+        assert!(Share::new(&budget).hold(250).is_some());
+        drop((held, early));
+        assert_eq!((budget.held(), group.load(Ordering::Relaxed)), (0, 0));
     }
 
     #[test]

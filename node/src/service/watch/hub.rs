@@ -40,6 +40,8 @@ pub struct Stream {
     held: Held,
     /// When it last reported progress unasked.
     reported_ms: u64,
+    /// The ID of its client's keyspace.
+    keyspace: Option<u64>,
 }
 
 impl Stream {
@@ -50,6 +52,7 @@ impl Stream {
             next_id: 0,
             held,
             reported_ms: now_ms,
+            keyspace: None,
         }
     }
 }
@@ -107,6 +110,21 @@ impl Hub {
             behind.count(),
             pending.sum(),
         ]
+    }
+
+    pub fn set_keyspace(&mut self, stream: u64, keyspace: Option<u64>) {
+        self.stream(stream).keyspace = keyspace;
+    }
+
+    /// Returns the number of watchers by keyspace ID.
+    pub fn watchers_by_keyspace(&self) -> BTreeMap<u64, u64> {
+        let mut counts = BTreeMap::new();
+        for stream in self.streams.values() {
+            if let Some(id) = stream.keyspace {
+                *counts.entry(id).or_default() += stream.ids.len() as u64;
+            }
+        }
+        counts
     }
 
     fn stream(&mut self, number: u64) -> &mut Stream {

@@ -11,12 +11,14 @@ use super::replay::{self, Replayed};
 use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::call::{Call, Client, Service};
-use crate::service::errors::{self, Status};
+use crate::service::errors::{self, Code, Status};
+use crate::service::keyspace::Scope;
 use crate::service::permissions::Request;
 use quorate_base::env::threads::spawn;
-use quorate_kv::{self as kv, Revision};
+use quorate_kv::keyspace::Serving;
+use quorate_kv::{self as kv, Reader, Revision};
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -38,6 +40,8 @@ type History = Result<(Vec<Arc<SharedEvent>>, Revision), kv::Error>;
 pub struct WatchStream {
     client: Client,
     number: u64,
+    /// Set by the first watcher that is permitted. All watchers of a stream have one keyspace.
+    scope: OnceLock<Scope>,
 }
 
 impl Call<'_> {
@@ -64,7 +68,11 @@ impl Call<'_> {
         }
         let held = [&client.watching, &client.watching, &client.events].map(Share::nothing);
         let number = hub.open(Stream::new(held, service.now_ms()));
-        Ok(WatchStream { client, number })
+        Ok(WatchStream {
+            client,
+            number,
+            scope: OnceLock::new(),
+        })
     }
 }
 
@@ -89,10 +97,12 @@ impl Service {
 impl WatchStream {
     /// Adds a watcher. The stream answers with [`WatchPayload::Created`] or
     /// [`WatchPayload::Rejected`].
-    pub async fn create(&self, watch: Watch) -> Result<(), Status> {
-        let client = self.client.revalidated().await;
-        let permitted = client.permit(Request::Watch(&watch.interval)).await;
-        if permitted == Err(errors::STATE_NOT_OPEN) {
+    pub async fn create(&self, mut watch: Watch) -> Result<(), Status> {
+        let permitted = self.admit(&mut watch).await;
+        if permitted
+            .as_ref()
+            .is_err_and(|it| it.code == Code::Unavailable && *it != errors::AWAITS_AUTH)
+        {
             // Unlike a rejection, the end of the stream makes clients try again.
             return permitted;
         }
@@ -114,6 +124,42 @@ impl WatchStream {
             }
         });
         Ok(())
+    }
+
+    /// Checks the permissions and the rate limit, and translates the watcher to stored keys.
+    async fn admit(&self, watch: &mut Watch) -> Result<(), Status> {
+        let client = self.client.revalidated().await;
+        let scope = client.permit(Request::Watch(&watch.interval)).await?;
+        let id = |scope: &Scope| scope.keyspace().map(|it| it.id);
+        if id(self.scope.get_or_init(|| scope.clone())) != id(&scope) {
+            return Err(errors::KEYSPACE_CHANGED);
+        }
+        if scope.keyspace().is_none() {
+            return Ok(());
+        }
+        if client.is_metered {
+            scope.admit_request().await?;
+        }
+        scope.inbound(watch);
+        client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
+        (client.service.hub.lock()).set_keyspace(self.number, id(&scope));
+        Ok(())
+    }
+
+    /// Returns the state as this stream's client may see it. Unlike a permission, a keyspace is
+    /// checked for as long as the stream lasts, because its prefix can pass to another tenant.
+    fn confine(&self, reader: Arc<Reader>) -> Result<Arc<Reader>, Status> {
+        let Some(own) = self.scope.get().and_then(Scope::keyspace) else {
+            return Ok(reader);
+        };
+        let current = reader.keyspace_of(self.client.credentials.as_ref());
+        let current = current
+            .filter(|it| it.id == own.id)
+            .ok_or(errors::KEYSPACE_CHANGED)?;
+        match current.settings.serving {
+            Serving::Active => Ok(Arc::new(reader.confined_to(current))),
+            Serving::Suspended => Err(errors::KEYSPACE_SUSPENDED),
+        }
     }
 
     /// Ends a watcher, if there is one of this ID.
@@ -156,7 +202,11 @@ impl WatchStream {
             if !responses.is_empty() {
                 let events = responses.iter().map(|it| it.events().len() as u64);
                 service.metrics.server.events.inc_by(events.sum());
-                return Ok(responses);
+                let Some(scope) = self.scope.get().filter(|it| it.keyspace().is_some()) else {
+                    return Ok(responses);
+                };
+                self.confine(service.reader()?)?;
+                return scope.outbound(responses);
             }
         }
     }
@@ -220,6 +270,7 @@ impl WatchStream {
             let (Some(reader), watch) = (self.client.service.handle.reader(), watch.clone()) else {
                 return Ok(None);
             };
+            let reader = self.confine(reader)?;
             let read = move || {
                 Ok((
                     replay::read(&reader, &watch, revisions, bytes_max),

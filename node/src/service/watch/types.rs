@@ -94,12 +94,17 @@ pub struct SharedEvent {
     pub event: Event,
     /// Left by the first who sends it, for the others.
     pub(crate) encoded: OnceLock<Bytes>,
+    /// The same event without the prefix of its keyspace, once a client of that has needed it.
+    pub(crate) stripped: OnceLock<Arc<Self>>,
 }
 
 impl SharedEvent {
     pub(crate) fn new(event: Event) -> Arc<Self> {
-        let encoded = OnceLock::new();
-        Arc::new(Self { event, encoded })
+        Arc::new(Self {
+            event,
+            encoded: OnceLock::new(),
+            stripped: OnceLock::new(),
+        })
     }
 }
 

@@ -99,6 +99,8 @@ pub enum MetaKind {
     Alarm = 5,
     /// Who has changed something, by number.
     Author = 6,
+    /// Keyspaces, with one row per name.
+    Keyspace = 7,
 }
 
 impl MetaKind {
@@ -110,6 +112,7 @@ impl MetaKind {
             4 => Some(Self::Auth),
             5 => Some(Self::Alarm),
             6 => Some(Self::Author),
+            7 => Some(Self::Keyspace),
             _ => None,
         }
     }

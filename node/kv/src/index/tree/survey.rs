@@ -24,6 +24,18 @@ pub enum Piece<'a> {
     },
 }
 
+impl Piece<'_> {
+    /// Returns the number of keys that exist at `revision`, and their bytes on disk.
+    pub fn totals(&self, revision: i64) -> (u64, u64) {
+        match self {
+            Self::Many { keys, bytes } => (*keys, *bytes),
+            Self::One(entry) => entry
+                .at(revision)
+                .map_or((0, 0), |it| (1, it.location.disk_bytes().into())),
+        }
+    }
+}
+
 impl Tree {
     pub(in super::super) fn survey(
         &self,

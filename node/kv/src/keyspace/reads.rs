@@ -1,0 +1,86 @@
+//! Readers that are confined to a keyspace, and the space that a keyspace uses.
+
+use super::{Keyspace, Keyspaces, Usage};
+use crate::auth::{AuthError, Credentials};
+use crate::error::Error;
+use crate::index::Survey;
+use crate::quota::LEASE_BYTES;
+use crate::reader::Reader;
+use crate::state::State;
+use crate::types::Interval;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+impl Reader {
+    /// Returns a snapshot of the keyspaces that this member has applied.
+    pub fn keyspaces(&self) -> Arc<Keyspaces> {
+        self.shared.keyspaces.load_full()
+    }
+
+    /// Returns the keyspace to which a caller is confined.
+    pub fn keyspace_of(&self, credentials: Option<&Credentials>) -> Option<Arc<Keyspace>> {
+        let client = &credentials?.user;
+        self.shared.keyspaces.load().of_client(client).cloned()
+    }
+
+    /// Returns a reader that sees only the leases and the history of `keyspace`. Its keys keep
+    /// their prefix, and [`Reader::authorize`] decides which of them a caller may read.
+    #[must_use]
+    pub fn confined_to(&self, keyspace: Arc<Keyspace>) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            keyspace: Some(keyspace),
+        }
+    }
+
+    /// Returns the keyspace to which this reader is confined.
+    pub fn keyspace(&self) -> Option<&Arc<Keyspace>> {
+        self.keyspace.as_ref()
+    }
+
+    /// Returns the space that a keyspace uses, in logarithmic time.
+    pub fn usage(&self, keyspace: &Keyspace) -> Usage {
+        usage(&self.shared.state.read(), keyspace)
+    }
+
+    /// Runs a read at `revision`, within the limits of this reader's keyspace.
+    pub(crate) fn confine<T>(
+        &self,
+        revision: i64,
+        read: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let Some(keyspace) = &self.keyspace else {
+            return read();
+        };
+        keyspace.check_readable(revision)?;
+        let result = read();
+        // A read can wait for long, and a new keyspace may have taken over the prefix by then.
+        match self.shared.keyspaces.load().current(keyspace) {
+            Some(_) => result,
+            None => Err(AuthError::Denied.into()),
+        }
+    }
+}
+
+fn usage(state: &State, keyspace: &Keyspace) -> Usage {
+    let all = Interval::prefix(keyspace.prefix());
+    let (end, leases) = (all.end(), state.leases.count_owned(keyspace.id));
+    let mut usage = Usage {
+        keys: 0,
+        leases,
+        bytes: leases * LEASE_BYTES,
+    };
+    let survey = Survey {
+        from: all.start(),
+        end: end.as_deref(),
+        // The sums of every subtree are valid for this revision.
+        revision: i64::MAX,
+        takes_sums: true,
+    };
+    let _ = state.index.survey(survey, |piece| {
+        let (keys, bytes) = piece.totals(survey.revision);
+        (usage.keys, usage.bytes) = (usage.keys + keys, usage.bytes + bytes);
+        ControlFlow::Continue(())
+    });
+    usage
+}

@@ -1,0 +1,70 @@
+//! Tests which names are valid, and which stored keys a keyspace covers.
+
+use super::*;
+use crate::types::{Interval, Revision};
+use bytes::Bytes;
+use proptest::prelude::*;
+
+fn keyspace(name: &str) -> Keyspace {
+    Keyspace {
+        name: name.into(),
+        id: 1,
+        generation: 1,
+        settings: Settings::default(),
+        created: Revision(1),
+        compacted: Revision(-1),
+    }
+}
+
+/// Keys near the edges of the keyspace `a`.
+fn keys() -> impl Strategy<Value = Bytes> {
+    let rest = prop::collection::vec(prop::sample::select(&b"\0./0a\xff"[..]), 0..4);
+    rest.prop_map(|rest| [b"keyspaces/", &rest[..]].concat().into())
+}
+
+proptest! {
+    #[test]
+    fn a_covered_range_has_only_keys_of_the_keyspace(start in keys(), end in keys(), key in keys()) {
+        let keyspace = keyspace("a");
+        let is_own = keyspace.keys().contains(&key);
+        prop_assert_eq!(keyspace.strip(&key).is_some(), is_own);
+        let intervals = [
+            Interval::Key(start.clone()),
+            Interval::From(start.clone()),
+            Interval::Between { start, end },
+        ];
+        for interval in intervals {
+            prop_assert!(is_own || !keyspace.covers(&interval) || !interval.contains(&key));
+        }
+        prop_assert!(keyspace.covers(&keyspace.keys()));
+    }
+}
+
+#[test]
+fn names_are_dns_labels_and_clients_are_bounded() {
+    let check = |name: &str, clients: &[&str]| {
+        let settings = Settings {
+            clients: clients.iter().map(|it| Arc::from(*it)).collect(),
+            ..Settings::default()
+        };
+        let (name, generation) = (name.into(), 0);
+        KeyspaceOp::Set {
+            name,
+            generation,
+            settings,
+        }
+        .validate()
+    };
+    for name in ["a", "0", "shop-2", &"a".repeat(63)] {
+        assert_eq!(check(name, &["system:shop, Inc."]), Ok(()), "{name}");
+    }
+    for name in ["", "-a", "a-", "Shop", "a/b", "a.b", "é", &"a".repeat(64)] {
+        assert_eq!(check(name, &[]), Err(KeyspaceError::InvalidName), "{name}");
+    }
+    let many = Vec::from_iter((0..=CLIENTS_MAX).map(|it| it.to_string()));
+    let many = Vec::from_iter(many.iter().map(String::as_str));
+    for clients in [&[""][..], &["a\nb"], &[&"a".repeat(257)], &many] {
+        assert_eq!(check("a", clients), Err(KeyspaceError::InvalidClients));
+    }
+    assert_eq!(check("a", &["root"]), Err(KeyspaceError::RootClient));
+}

@@ -1,0 +1,257 @@
+//! Keyspaces as plain values, and the commands that change them.
+
+use crate::auth::ROOT;
+use crate::error::Error;
+use crate::types::{Interval, Revision};
+use bytes::Bytes;
+use quorate_base::codec::codec;
+use quorate_base::feature_level::FeatureLevel;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The keys of the keyspace `NAME` are stored under `keyspaces/NAME/`.
+pub const ROOT_PREFIX: &str = "keyspaces/";
+/// The most keyspaces in one cluster.
+pub const KEYSPACES_MAX: usize = 4096;
+/// The most clients of one keyspace.
+pub const CLIENTS_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 63;
+const CLIENT_BYTES_MAX: usize = 256;
+
+/// The limits of a keyspace. A limit of 0 means that there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// The most bytes of live keys, values and leases.
+    pub quota_bytes: u64,
+    /// The most requests per second on each member.
+    pub requests_per_second: u64,
+    /// The most bytes written per second through each member.
+    pub write_bytes_per_second: u64,
+}
+
+/// Whether a keyspace serves its clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Serving {
+    /// Its clients are served.
+    #[default]
+    Active,
+    /// Its clients are rejected. Its keys stay, and its leases keep expiring.
+    Suspended,
+}
+
+/// The settings that an administrator chooses for a keyspace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The certificate common names and user names that are confined to the keyspace.
+    pub clients: BTreeSet<Arc<str>>,
+    /// The quota and the rate limits.
+    pub limits: Limits,
+    /// Whether the clients are served.
+    pub serving: Serving,
+}
+
+/// One keyspace, as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Keyspace {
+    /// The name, which determines the prefix.
+    pub name: Arc<str>,
+    /// The generation that created it. A later keyspace with the same name has another ID.
+    pub id: u64,
+    /// The generation of the last change to `settings`.
+    pub generation: u64,
+    /// The administrator's settings.
+    pub settings: Settings,
+    /// The store's revision when it was created. Earlier keys under its prefix are not its own.
+    pub created: Revision,
+    /// The revision at which its clients last compacted, or -1.
+    pub compacted: Revision,
+}
+
+/// A replicated change to a keyspace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyspaceOp {
+    /// Creates a keyspace, or replaces its settings.
+    Set {
+        /// The keyspace's name.
+        name: Arc<str>,
+        /// The generation that the keyspace must have, or 0 if it must not exist.
+        generation: u64,
+        /// The new settings.
+        settings: Settings,
+    },
+    /// Removes a keyspace with its keys and leases.
+    Remove {
+        /// The keyspace's name.
+        name: Arc<str>,
+        /// The generation that the keyspace must have.
+        generation: u64,
+        /// Unless this is set, a keyspace that has keys is not removed.
+        deletes_keys: bool,
+    },
+    /// Hides the history before a revision from the keyspace's clients.
+    Compact {
+        /// The keyspace's name.
+        name: Arc<str>,
+        /// The oldest revision that stays readable.
+        revision: Revision,
+    },
+}
+
+/// The space that a keyspace uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The number of keys that exist.
+    pub keys: u64,
+    /// The number of its leases.
+    pub leases: u64,
+    /// The bytes that count toward its quota: the current version of each key, and its leases.
+    pub bytes: u64,
+}
+
+/// The reason why a keyspace was not changed, or why it rejects a client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum KeyspaceError {
+    #[error(
+        "a keyspace name must have 1 to {NAME_BYTES_MAX} lowercase letters, digits and hyphens, \
+         and must start and end with a letter or digit"
+    )]
+    InvalidName,
+    #[error(
+        "a keyspace can have at most {CLIENTS_MAX} clients, and each name must have 1 to \
+         {CLIENT_BYTES_MAX} bytes without control characters"
+    )]
+    InvalidClients,
+    #[error("the user root cannot be confined to a keyspace: choose another client name")]
+    RootClient,
+    #[error(
+        "client {client:?} already belongs to keyspace {keyspace}: remove it there first, or \
+         choose another client name"
+    )]
+    ClientTaken {
+        client: Arc<str>,
+        keyspace: Arc<str>,
+    },
+    #[error("keyspace {0} already exists: change it with `quorate keyspace set`")]
+    Exists(Arc<str>),
+    #[error("keyspace {0} does not exist: list the keyspaces with `quorate keyspace list`")]
+    NotFound(Arc<str>),
+    #[error("keyspace {0} was changed by another request: read it again, and retry")]
+    Changed(Arc<str>),
+    #[error("a cluster can have at most {KEYSPACES_MAX} keyspaces: use another cluster")]
+    TooMany,
+    #[error("keys already exist under {ROOT_PREFIX}{0}/: delete them, or choose another name")]
+    PrefixInUse(Arc<str>),
+    #[error(
+        "keyspace {0} still has keys: to delete them, run `quorate keyspace remove {0} \
+         --delete-keys`"
+    )]
+    NotEmpty(Arc<str>),
+    #[error("keyspaces require authentication: enable it with `quorate auth enable`")]
+    AuthDisabled,
+    #[error("authentication cannot be disabled while keyspaces exist: remove them first")]
+    AuthRequired,
+    #[error(
+        "keyspaces require feature level {}, and this cluster is at level {}: upgrade every \
+         member, and run `quorate feature-level raise`",
+        FeatureLevel::KEYSPACES,
+        .0
+    )]
+    Level(FeatureLevel),
+    #[error("the keyspace is suspended")]
+    Suspended,
+}
+
+codec! {
+    struct Limits { quota_bytes, requests_per_second, write_bytes_per_second }
+    enum Serving { 0 = Active, 1 = Suspended }
+    struct Settings { clients, limits, serving }
+    struct Keyspace { name, id, generation, settings, created, compacted }
+
+    enum KeyspaceOp {
+        0 = Set { name, generation, settings },
+        1 = Remove { name, generation, deletes_keys },
+        2 = Compact { name, revision },
+    }
+}
+
+/// Returns the prefix under which the keys of the keyspace `name` are stored.
+pub fn prefix(name: &str) -> Bytes {
+    [ROOT_PREFIX, name, "/"].concat().into()
+}
+
+impl KeyspaceOp {
+    /// Checks the names, which needs no state.
+    pub fn validate(&self) -> Result<(), KeyspaceError> {
+        let (Self::Set { name, .. } | Self::Remove { name, .. } | Self::Compact { name, .. }) =
+            self;
+        let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        let is_label = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(is_allowed)
+            && name.trim_matches('-') == &**name;
+        if !is_label {
+            return Err(KeyspaceError::InvalidName);
+        }
+        let Self::Set { settings, .. } = self else {
+            return Ok(());
+        };
+        let is_valid = |client: &Arc<str>| {
+            (1..=CLIENT_BYTES_MAX).contains(&client.len()) && !client.contains(char::is_control)
+        };
+        if settings.clients.len() > CLIENTS_MAX || !settings.clients.iter().all(is_valid) {
+            return Err(KeyspaceError::InvalidClients);
+        }
+        if settings.clients.contains(ROOT) {
+            return Err(KeyspaceError::RootClient);
+        }
+        Ok(())
+    }
+}
+
+impl Keyspace {
+    /// Returns the prefix under which its keys are stored.
+    pub fn prefix(&self) -> Bytes {
+        prefix(&self.name)
+    }
+
+    /// Returns the stored keys that its clients can see. The prefix itself would be the empty key.
+    pub fn keys(&self) -> Interval {
+        Interval::Between {
+            start: [ROOT_PREFIX, &self.name, "/\0"].concat().into(),
+            // The character 0 follows the slash.
+            end: [ROOT_PREFIX, &self.name, "0"].concat().into(),
+        }
+    }
+
+    /// Returns a stored key without the prefix, or `None` if it is not a key of this keyspace.
+    pub fn strip<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        let rest = self.after_name(key)?.strip_prefix(b"/");
+        rest.filter(|rest| !rest.is_empty())
+    }
+
+    /// Returns whether a range of stored keys starts and ends inside this keyspace.
+    pub fn covers(&self, interval: &Interval) -> bool {
+        self.strip(interval.start()).is_some()
+            && match interval {
+                Interval::Key(_) => true,
+                Interval::From(_) => false,
+                Interval::Between { end, .. } => {
+                    matches!(self.after_name(end), Some([b'/', ..] | b"0"))
+                }
+            }
+    }
+
+    fn after_name<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        key.strip_prefix(ROOT_PREFIX.as_bytes())?
+            .strip_prefix(self.name.as_bytes())
+    }
+
+    /// Rejects a read before its clients' compaction or before its creation. 0 is the latest.
+    pub(crate) fn check_readable(&self, revision: i64) -> Result<(), Error> {
+        let compacted = self.compacted.max(self.created);
+        if (1..compacted.0).contains(&revision) {
+            return Err(Error::Compacted { compacted });
+        }
+        Ok(())
+    }
+}

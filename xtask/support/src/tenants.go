@@ -1,0 +1,178 @@
+// Command etcd-tenants sends the load of many tenants, for `cargo xtask bench`.
+//
+// The tenants are the users t0, t1 and so on, whose passwords are their names. The command prints
+// "begin" when it is set up, and then "end COUNT SECONDS P50_MS P99_MS". It exits when its standard
+// input is closed. The workloads are:
+//
+//	density  Each tenant watches one key, and writes it once per second.
+//	calm     Tenant t0 sends 500 puts per second. Any failed put ends the command.
+//	flooded  The same, while t1 writes and lists as fast as it can over 100 connections.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	valueBytes       = 256
+	putsPerSecond    = 500
+	floodConnections = 100
+	floodValueBytes  = 4096
+	// fillTimeout is how long the flood may take to fill its quota.
+	fillTimeout = time.Minute
+)
+
+var (
+	endpoints = flag.String("endpoints", "", "the members, separated by commas")
+	tenants   = flag.Int("tenants", 1000, "the number of tenants of the density workload")
+	seconds   = flag.Int("seconds", 10, "how long the load lasts")
+)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
+
+// client is one connection with the token of a tenant.
+type client struct {
+	ctx        context.Context
+	connection *grpc.ClientConn
+}
+
+// connect logs a tenant in. The number of the connection selects the member.
+func connect(tenant, number int) client {
+	members, name := strings.Split(*endpoints, ","), fmt.Sprint("t", tenant)
+	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
+	large := grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	connection := must(grpc.NewClient(members[number%len(members)], plain, large))
+	login := &pb.AuthenticateRequest{Name: name, Password: name}
+	token := must(pb.NewAuthClient(connection).Authenticate(context.Background(), login)).Token
+	return client{metadata.AppendToOutgoingContext(context.Background(), "token", token), connection}
+}
+
+func (c client) put(key []byte, bytes int) (*pb.PutResponse, error) {
+	return pb.NewKVClient(c.connection).Put(c.ctx, &pb.PutRequest{Key: key, Value: make([]byte, bytes)})
+}
+
+// measure starts each request when it is due, and prints the latencies from that moment.
+func measure(perSecond int, request func(number int)) {
+	latencies := make([]time.Duration, perSecond**seconds)
+	fmt.Println("begin")
+	began := time.Now()
+	var all sync.WaitGroup
+	for number := range latencies {
+		due := began.Add(time.Duration(number) * time.Second / time.Duration(perSecond))
+		time.Sleep(time.Until(due))
+		all.Go(func() {
+			request(number)
+			latencies[number] = time.Since(due)
+		})
+	}
+	all.Wait()
+	slices.Sort(latencies)
+	ms := func(percent int) float64 { return latencies[len(latencies)*percent/100].Seconds() * 1e3 }
+	fmt.Println("end", len(latencies), time.Since(began).Seconds(), ms(50), ms(99))
+}
+
+// density measures the time from each put until its tenant's watcher has the event.
+func density() {
+	writes := make([]func(), *tenants)
+	for tenant := range writes {
+		c, key := connect(tenant, tenant), fmt.Appendf(nil, "key-%d", tenant)
+		stream := must(pb.NewWatchClient(c.connection).Watch(c.ctx))
+		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key}}
+		must(stream, stream.Send(&pb.WatchRequest{RequestUnion: create}))
+		if response := must(stream.Recv()); response.Canceled {
+			log.Fatalf("no watcher was created: %v", response)
+		}
+		var turn sync.Mutex
+		writes[tenant] = func() {
+			turn.Lock()
+			defer turn.Unlock()
+			must(c.put(key, valueBytes))
+			if events := must(stream.Recv()).Events; len(events) != 1 || !slices.Equal(events[0].Kv.Key, key) {
+				log.Fatalf("tenant %d has received %v", tenant, events)
+			}
+		}
+	}
+	measure(*tenants, func(number int) { writes[number%*tenants]() })
+}
+
+func calm() {
+	clients := []client{connect(0, 0), connect(0, 1), connect(0, 2)}
+	measure(putsPerSecond, func(number int) {
+		must(clients[number%len(clients)].put(fmt.Append(nil, number), valueBytes))
+	})
+}
+
+// flood starts the writes and lists of t1, and returns when its quota is full.
+func flood() {
+	var isFull atomic.Bool
+	repeat := func(request func(count int) error) {
+		for count := 0; ; count++ {
+			err := request(count)
+			if err != nil && status.Code(err) != codes.ResourceExhausted {
+				log.Fatal(err)
+			}
+			if err != nil && strings.Contains(err.Error(), "space exceeded") {
+				isFull.Store(true)
+			}
+		}
+	}
+	clients := make([]client, floodConnections)
+	for number := range clients {
+		clients[number] = connect(1, number)
+	}
+	for number, c := range clients {
+		go repeat(func(count int) error {
+			_, err := c.put(fmt.Appendf(nil, "%d/%d", number, count), floodValueBytes)
+			return err
+		})
+		go repeat(func(int) error {
+			all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+			_, err := pb.NewKVClient(c.connection).Range(c.ctx, all)
+			return err
+		})
+	}
+	for start := time.Now(); !isFull.Load(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(start) > fillTimeout {
+			log.Fatal("the flood has not filled its quota")
+		}
+	}
+}
+
+func main() {
+	flag.Parse()
+	switch flag.Arg(0) {
+	case "density":
+		density()
+	case "calm":
+		calm()
+	case "flooded":
+		flood()
+		calm()
+	default:
+		log.Fatal("name a workload: density, calm or flooded")
+	}
+	must(io.Copy(io.Discard, os.Stdin))
+}
