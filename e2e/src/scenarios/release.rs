@@ -41,7 +41,7 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
         (
             "end the rollback window",
             json!({"config": {"rollback-window": "1s"}}),
-            2,
+            3,
         ),
     ] {
         load.step(name, 3, Allowed::ONE_DOWN, |cluster| {
