@@ -172,8 +172,12 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         .context("cannot start etcd's load tool")?;
     let cpu = cluster.cpu_seconds()? - before;
     let text = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() || text.contains("Error distribution") {
+    let rejected = rejected(&text).filter(|it| output.status.success() && *it < total / 10);
+    let Some(rejected) = rejected else {
         bail!("the load tool failed on \"{}\":\n{text}", row.title());
+    };
+    if rejected > 0 {
+        println!("  an overloaded server rejected {rejected} of {total} requests in one round");
     }
     // A summary of creating watchers comes before that of their events.
     let text = &text[text.rfind("Summary:").unwrap_or(0)..];
@@ -181,9 +185,20 @@ fn round(row: &Row, scale: f64, tools: &etcd::Tools, cluster: &Cluster) -> Resul
         per_second: number(text, "Requests/sec:")?,
         p50_ms: number(text, "50% in")? * 1e3,
         p99_ms: number(text, "99% in")? * 1e3,
-        cpu_us: cpu * 1e6 / f64::from(total * each),
+        cpu_us: cpu * 1e6 / f64::from((total - rejected) * each),
         memory: 0.0,
     })
+}
+
+/// Returns the number of requests that were rejected for overload, or `None` after any other error.
+/// etcd rejects requests when it applies them much more slowly than it commits them.
+fn rejected(text: &str) -> Option<u32> {
+    let Some((_, errors)) = text.split_once("Error distribution:") else {
+        return Some(0);
+    };
+    let (count, error) = errors.trim().strip_prefix('[')?.split_once(']')?;
+    let is_overload = error.trim() == "etcdserver: too many requests";
+    count.parse().ok().filter(|_| is_overload)
 }
 
 /// Returns the number after a label in the output of the benchmark tool.
