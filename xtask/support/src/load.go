@@ -325,8 +325,11 @@ func keepAlive() {
 func retried[T any](call func() (T, error)) T {
 	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		response, err := call()
-		code := status.Code(err)
-		isOverloaded := code == codes.Unavailable || code == codes.ResourceExhausted
+		// etcd sends the rejection of a lease grant with the code Unknown.
+		answer := status.Convert(err)
+		isOverloaded := answer.Code() == codes.Unavailable ||
+			answer.Message() == "etcdserver: too many requests" ||
+			strings.HasPrefix(answer.Message(), "etcdserver: request timed out")
 		if !isOverloaded || time.Since(start) > time.Minute {
 			return must(response, err)
 		}
