@@ -214,3 +214,20 @@ pub fn number(text: &str, label: &str) -> Result<f64> {
         .context("nothing after the label")?;
     Ok(word.parse()?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::rejected;
+
+    #[test]
+    fn only_overload_rejections_are_counted_and_other_errors_fail_the_round() {
+        let report = |errors: &str| format!("Summary:\n  Total:\t1 secs.\n{errors}");
+        let overload = "Error distribution:\n  [12]\tetcdserver: too many requests\n";
+        let other = "  [1]\tetcdserver: request timed out\n";
+        assert_eq!(rejected(&report("")), Some(0));
+        assert_eq!(rejected(&report(overload)), Some(12));
+        assert_eq!(rejected(&report(&format!("{overload}{other}"))), None);
+        let only_other = format!("Error distribution:\n{other}");
+        assert_eq!(rejected(&report(&only_other)), None);
+    }
+}

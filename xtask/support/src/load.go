@@ -321,7 +321,8 @@ func keepAlive() {
 	m.end()
 }
 
-// retried repeats a call that an overloaded server has timed out or rejected, for up to a minute.
+// retried repeats a call that an overloaded server has timed out or rejected, for up to ten
+// minutes. etcd can stay overloaded for several minutes while it revokes leases.
 func retried[T any](call func() (T, error)) T {
 	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		response, err := call()
@@ -330,7 +331,7 @@ func retried[T any](call func() (T, error)) T {
 		isOverloaded := answer.Code() == codes.Unavailable ||
 			answer.Message() == "etcdserver: too many requests" ||
 			strings.HasPrefix(answer.Message(), "etcdserver: request timed out")
-		if !isOverloaded || time.Since(start) > time.Minute {
+		if !isOverloaded || time.Since(start) > 10*time.Minute {
 			return must(response, err)
 		}
 	}
