@@ -4862,6 +4862,14 @@ spec:
                       plaintext: Refused
                     description: TLS between clients and members.
                     properties:
+                      authoritySecretName:
+                        description: |-
+                          Name of a Secret with a client CA that several clusters share, which a KvKeyspace requires.
+                          The operator creates and rotates it. Needs mode `OperatorManaged` and `spec.auth.enabled`.
+                        maxLength: 45
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
                       caSecretName:
                         description: Name of the Secret with `ca.crt`, if that is not in `secretName`.
                         maxLength: 253
@@ -5108,6 +5116,14 @@ spec:
                 (!has(self.clusterDomain) || self.clusterDomain == oldSelf.clusterDomain)
             - message: clientSecrets needs tls.client.mode OperatorManaged
               rule: "!has(self.clientSecrets) || size(self.clientSecrets) == 0 || self.tls.client.mode == 'OperatorManaged'"
+            - message: >-
+                tls.client.authoritySecretName needs mode OperatorManaged, a clientAuth other
+                than None, and auth.enabled
+              rule: "!has(self.tls.client.authoritySecretName) || (self.tls.client.mode == 'OperatorManaged' && self.tls.client.clientAuth != 'None' && has(self.auth) && self.auth.enabled)"
+            - message: >-
+                the format Kamaji contains the key of the CA, so it cannot be used with
+                tls.client.authoritySecretName
+              rule: "!has(self.tls.client.authoritySecretName) || !has(self.clientSecrets) || self.clientSecrets.all(s, s.format != 'Kamaji')"
             - message: each init container and sidecar needs a unique name other than quorate
               rule: >-
                 (!has(self.sidecars) || self.sidecars.all(c, c.name != 'quorate')) &&
@@ -5998,4 +6014,348 @@ spec:
         labelSelectorPath: .status.selector
         specReplicasPath: .spec.replicas
         statusReplicasPath: .status.replicas
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: kvkeyspaces.quorate.dev
+spec:
+  group: quorate.dev
+  names:
+    categories:
+    - all
+    - quorate
+    kind: KvKeyspace
+    plural: kvkeyspaces
+    shortNames:
+    - kvk
+    singular: kvkeyspace
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.phase
+      name: Status
+      type: string
+    - jsonPath: .status.clusters
+      name: Clusters
+      type: string
+    - jsonPath: .status.size
+      name: Size
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "A keyspace: one tenant's store, with its own keys, leases and limits, in shared clusters."
+        properties:
+          spec:
+            description: "A keyspace: one tenant's store, with its own keys, leases and limits, in shared clusters."
+            properties:
+              adopt:
+                default: false
+                description: |-
+                  Take over keyspaces of this name that already exist in the clusters, with their keys. Their
+                  previous clients lose access.
+                type: boolean
+              clientSecrets:
+                description: >-
+                  Copies of the Secret `<name>-credentials` in the formats that other tools
+                  expect.
+                items:
+                  description: Credentials for one consumer.
+                  properties:
+                    format:
+                      description: |-
+                        Who reads it: `HyperShift`, `VCluster`, `ClusterAPI`, or `Kamaji`, which is also given the
+                        key of the CA for clients, and so can be any user.
+                      enum:
+                      - Kamaji
+                      - HyperShift
+                      - VCluster
+                      - ClusterAPI
+                      type: string
+                    name:
+                      description: |-
+                        Name of the Secret. For `ClusterAPI`, the name of the Cluster: its Secrets are
+                        `<name>-etcd` and `<name>-apiserver-etcd-client`.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - format
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+                x-kubernetes-validations:
+                - message: >-
+                    the format Kamaji contains the key of the CA, which would give access to every
+                    keyspace
+                  rule: self.all(it, it.format != 'Kamaji')
+              limits:
+                description: "Rate limits, which each member enforces separately. Default: none."
+                nullable: true
+                properties:
+                  requestsPerSecond:
+                    description: "Requests per second. Default: no limit."
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  writeBytesPerSecond:
+                    description: "Bytes written per second, as in `256Ki`. Default: no limit."
+                    maxLength: 16
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$
+                    type: string
+                type: object
+              partitions:
+                description: |-
+                  The parts of the keyspace, each in a different cluster. A partition can be added, but not
+                  removed.
+                items:
+                  description: The part of a keyspace that is stored in one cluster.
+                  properties:
+                    cluster:
+                      description: |-
+                        Name of a KvCluster in this namespace that sets `spec.tls.client.authoritySecretName`. A
+                        change moves the partition while it is in use.
+                      maxLength: 45
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    name:
+                      description: Name of the partition. Its Service is `<keyspace>-<name>`.
+                      maxLength: 17
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    prefixes:
+                      description: |-
+                        Key prefixes to store in this partition. If any partition has prefixes, exactly one must
+                        have none, and it stores all other keys. A prefix that holds keys cannot change its
+                        partition.
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      maxItems: 256
+                      type: array
+                    quota:
+                      description: "Limit on the size of the current keys, values and leases, as in `512Mi`. Default: none."
+                      maxLength: 16
+                      nullable: true
+                      pattern: ^[0-9]+(\.[0-9]+)?([KMGT]i|[kMGT])?$
+                      type: string
+                    resources:
+                      description: |-
+                        Kubernetes resources to store in this partition, as in `/events` or
+                        `coordination.k8s.io/leases`. This field only determines `status.apiServerFlags`.
+                      items:
+                        maxLength: 128
+                        pattern: ^[-.a-z0-9]*/[a-z0-9]+$
+                        type: string
+                      maxItems: 16
+                      type: array
+                  required:
+                  - cluster
+                  - name
+                  type: object
+                maxItems: 16
+                minItems: 1
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+                x-kubernetes-validations:
+                - message: a partition cannot be removed
+                  rule: oldSelf.all(old, self.exists(it, it.name == old.name))
+                - message: each partition must be in a different cluster
+                  rule: self.all(one, self.exists_one(it, it.cluster == one.cluster))
+                - message: one partition must have no resources, so that it stores all the others
+                  rule: self.exists(it, !has(it.resources) || size(it.resources) == 0)
+                - message: exactly one partition must have no prefixes, so that it stores all other keys
+                  rule: >-
+                    self.all(it, !has(it.prefixes) || size(it.prefixes) == 0) ||
+                    self.exists_one(it, !has(it.prefixes) || size(it.prefixes) == 0)
+              suspend:
+                default: false
+                description: Reject the keyspace's clients, for example during a restore.
+                type: boolean
+              whenDeleted:
+                default: Retain
+                description: |-
+                  What happens to the keys when this resource is deleted: `Retain` or `Delete`. Its
+                  credentials stop working in both cases. Default: `Retain`.
+                enum:
+                - Retain
+                - Delete
+                type: string
+            required:
+            - partitions
+            type: object
+          status:
+            default:
+              observedGeneration: -1
+            description: The state of a keyspace as last read.
+            nullable: true
+            properties:
+              apiServerFlags:
+                description: The flags that make kube-apiserver store its resources in the partitions.
+                items:
+                  maxLength: 131072
+                  type: string
+                maxItems: 64
+                type: array
+              clusters:
+                description: Names of the clusters, separated by commas.
+                maxLength: 1024
+                nullable: true
+                type: string
+              conditions:
+                description: "Conditions of the keyspace: `Ready`, `Moving`, `Reconciling` and `Stalled`."
+                items:
+                  description: One condition, in the form Kubernetes has for all resources.
+                  properties:
+                    lastTransitionTime:
+                      description: Time at which `status` last changed.
+                      format: date-time
+                      maxLength: 1024
+                      type: string
+                    message:
+                      description: Details for people.
+                      maxLength: 2048
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    reason:
+                      description: Reason for the status, in one word.
+                      maxLength: 64
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      maxLength: 8
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 64
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              partitions:
+                description: The partitions.
+                items:
+                  description: The state of one partition.
+                  properties:
+                    cluster:
+                      default: ""
+                      description: Name of the KvCluster that serves it.
+                      maxLength: 1024
+                      type: string
+                    created:
+                      default: false
+                      description: >-
+                        Whether the partition has existed in its cluster. The operator never creates it
+                        twice.
+                      type: boolean
+                    endpoint:
+                      default: ""
+                      description: The URL that clients connect to.
+                      maxLength: 1024
+                      type: string
+                    formerClusters:
+                      description: >-
+                        The KvClusters that it has moved away from. The operator removes the copies
+                        there.
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 16
+                      type: array
+                    keys:
+                      default: 0
+                      description: Number of keys.
+                      minimum: 0.0
+                      type: integer
+                    moveId:
+                      description: Identifies that move in both clusters.
+                      maxLength: 1024
+                      nullable: true
+                      type: string
+                    moveTime:
+                      description: Time at which its last move ended.
+                      format: date-time
+                      maxLength: 1024
+                      nullable: true
+                      type: string
+                    movingTo:
+                      description: >-
+                        Name of the KvCluster that it is moving to. It is recorded before the move
+                        starts.
+                      maxLength: 1024
+                      nullable: true
+                      type: string
+                    name:
+                      default: ""
+                      description: Name of the partition.
+                      maxLength: 1024
+                      type: string
+                    usedBytes:
+                      default: 0
+                      description: Bytes that count toward the quota.
+                      minimum: 0.0
+                      type: integer
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              phase:
+                description: Reason of the condition `Ready`.
+                maxLength: 1024
+                nullable: true
+                type: string
+              size:
+                description: Size of all partitions, as in `1.2Mi`.
+                maxLength: 1024
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: KvKeyspace
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            metadata.name must start with a letter, and have at most 45 lowercase letters,
+            digits and hyphens
+          optionalOldSelf: true
+          rule: >-
+            oldSelf.hasValue() ||
+            self.metadata.name.matches('^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$')
+    served: true
+    storage: true
+    subresources:
       status: {}

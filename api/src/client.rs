@@ -19,6 +19,7 @@ use crate::history::v1::history_client::HistoryClient;
 use crate::inspect::v1::inspect_client::InspectClient;
 use crate::keyspace::v1::keyspaces_client::KeyspacesClient;
 use crate::limits::RESPONSE_BYTES_MAX;
+use crate::routes;
 use crate::tls::{ClientTls, Material, reason};
 use crate::upgrade::v1::upgrade_client::UpgradeClient;
 use crate::v3electionpb::election_client::ElectionClient;
@@ -168,7 +169,8 @@ impl Client {
                     tried.extend(refused_by_tls(&status).map(|why| (target.name.clone(), why)));
                 }
                 Err(status) => {
-                    let again = may_have_happened(&status);
+                    let again =
+                        may_have_happened(&status) || routes::is_transient(status.message());
                     let refused = Error::Refused {
                         endpoint: target.name.clone(),
                         status: Box::new(status),
@@ -342,8 +344,12 @@ pub const SUSPENDED_MESSAGE: &str =
 /// DeadlineExceeded or Canceled when they cannot tell; the transport adds Unknown and Internal
 /// for a connection that broke.
 pub fn may_have_happened(status: &Status) -> bool {
-    // etcd's code for a change of the membership that was refused before it began.
-    if ["etcdserver: unhealthy cluster", SUSPENDED_MESSAGE].contains(&status.message()) {
+    let message = status.message();
+    // The first is etcd's error for a membership change that was rejected before it began.
+    if ["etcdserver: unhealthy cluster", SUSPENDED_MESSAGE].contains(&message)
+        || routes::is_transient(message)
+        || routes::redirect(message).is_some()
+    {
         return false;
     }
     match status.code() {

@@ -21,6 +21,8 @@ pub mod host;
 mod kubernetes;
 pub mod limits;
 pub mod moment;
+pub mod router;
+pub mod routes;
 pub mod settings;
 pub mod text;
 pub mod tls;

@@ -26,6 +26,11 @@ annotations:
       name: kvclusters.quorate.dev
       displayName: Quorate cluster
       description: A replicated key-value store that speaks the etcd v3 API.
+    - kind: KvKeyspace
+      version: v1alpha1
+      name: kvkeyspaces.quorate.dev
+      displayName: Quorate keyspace
+      description: One tenant's store, with its own keys, leases and limits, in shared clusters.
   artifacthub.io/crdsExamples: |
     - apiVersion: quorate.dev/v1alpha1
       kind: KvCluster

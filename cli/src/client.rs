@@ -10,11 +10,13 @@
 //! This module does not depend on any command.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_api::client::{self as api, Error, may_have_happened};
 use quorate_api::etcdserverpb::{MemberListRequest, RangeRequest, RangeResponse};
 use quorate_api::tls::ClientTls;
+use quorate_api::{router, routes};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Response, Status};
 
@@ -37,6 +39,8 @@ pub struct Client {
     login: Login,
     limit: Duration,
     deadline: Instant,
+    /// The client of the cluster that the caller's keyspace has moved to.
+    moved: Arc<OnceLock<Client>>,
 }
 
 impl Client {
@@ -50,7 +54,52 @@ impl Client {
             login: Login::new(&common.login)?,
             limit,
             deadline: Instant::now() + limit,
+            moved: Arc::default(),
         })
+    }
+
+    /// The same caller at the endpoints of another cluster, which a member has named.
+    pub fn elsewhere(&self, urls: &str) -> Result<Client, Failure> {
+        let endpoints = Endpoints::parse(urls).map_err(Failure::refused)?;
+        let urls = |all: &Endpoints| Vec::from_iter(all.as_slice().iter().map(Endpoint::url));
+        let ours = api::Options {
+            endpoints: urls(&self.endpoints),
+            tls: self.tls.clone(),
+            ..api::Options::default()
+        };
+        router::check_security(&ours, &urls(&endpoints))
+            .map_err(|it| Failure::refused(it.to_string()))?;
+        Ok(Client {
+            endpoints,
+            login: self.login.anew(),
+            moved: Arc::default(),
+            ..self.clone()
+        })
+    }
+
+    /// Returns whether an error says that the keyspace has moved. Later calls then go there.
+    pub fn follow(&self, status: &Status) -> Result<bool, Failure> {
+        let moved = routes::redirect(status.message())
+            .filter(|_| status.code() == tonic::Code::Unavailable);
+        let Some(urls) = moved else {
+            return Ok(false);
+        };
+        let client = self.elsewhere(urls)?;
+        self.moved.get_or_init(|| client);
+        Ok(true)
+    }
+
+    /// This client, or the one that it has followed a move to.
+    pub fn current(&self) -> Client {
+        let last = std::iter::successors(Some(self), |it| it.moved.get()).last();
+        Client {
+            deadline: self.deadline,
+            ..last.unwrap_or(self).clone()
+        }
+    }
+
+    pub fn has_time(&self) -> bool {
+        Instant::now() + ROUND_PAUSE < self.deadline
     }
 
     /// Other members, and the whole time limit again.
@@ -86,7 +135,7 @@ impl Client {
 
     /// For a command that runs long: the whole time limit again, and a new token.
     pub fn afresh(&self) -> Client {
-        self.login.forget();
+        self.current().login.forget();
         self.again()
     }
 
@@ -141,9 +190,11 @@ impl Client {
     ) -> Result<T, Failure> {
         let mut last = String::new();
         loop {
-            for endpoint in self.endpoints.as_slice() {
-                match self.ask(endpoint, &call).await {
+            let current = self.current();
+            for endpoint in current.endpoints.as_slice() {
+                match current.ask(endpoint, &call).await {
                     Ok(answer) => return Ok(answer),
+                    Err(status) if current.follow(&status)? => break,
                     Err(status) if may_ask_another(&status) => {
                         // A try that the end of the time cuts off says less than those before it.
                         if last.is_empty() || Instant::now() < self.deadline {
@@ -153,7 +204,7 @@ impl Client {
                     Err(status) => return Err(refusal(what, endpoint.to_string(), &status)),
                 }
             }
-            if Instant::now() + ROUND_PAUSE >= self.deadline {
+            if !self.has_time() {
                 return Err(Failure::refused(format!(
                     "{what}: no member responded within {:?} ({last}).\n{}",
                     self.limit,
@@ -198,6 +249,14 @@ impl Client {
     /// [`Failure::OutcomeUnknown`] says that it was sent and nothing tells how it ended; after any
     /// other failure it certainly did not happen.
     pub async fn write<T>(
+        &self,
+        what: &str,
+        call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
+    ) -> Result<T, Failure> {
+        self.current().write_here(what, call).await
+    }
+
+    async fn write_here<T>(
         &self,
         what: &str,
         call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
@@ -294,7 +353,10 @@ fn understood(message: &str) -> &str {
 /// Whether a read may be asked of another member: the error speaks of this one, or of the moment.
 fn may_ask_another(status: &Status) -> bool {
     let learner = status.message().contains("rpc not supported for learner");
-    learner || status.code() == tonic::Code::Unauthenticated || may_have_happened(status)
+    learner
+        || routes::is_transient(status.message())
+        || status.code() == tonic::Code::Unauthenticated
+        || may_have_happened(status)
 }
 
 fn outcome_unknown(what: &str, endpoint: &str, why: &str) -> Failure {
@@ -421,6 +483,10 @@ const REMEDIES: &[(&str, &str)] = &[
     (
         "requested lease not found",
         "The lease has expired or was revoked. `quorate lease list` shows the active leases.",
+    ),
+    (
+        "spans the partitions",
+        "`quorate keyspace routes` shows the prefixes. `list`, `ls` and `export` read all partitions.",
     ),
 ];
 

@@ -106,6 +106,14 @@ impl Login {
         Ok(InterceptedService::new(channel, token))
     }
 
+    /// Returns the same user without a token, for another cluster.
+    pub fn anew(&self) -> Self {
+        Self {
+            request: self.request.clone(),
+            token: Arc::default(),
+        }
+    }
+
     /// Has the next call log in again.
     pub fn forget(&self) {
         self.keep(Token(None));

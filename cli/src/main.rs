@@ -48,6 +48,7 @@ mod launch;
 mod login;
 mod options;
 mod output;
+mod partitions;
 mod password;
 mod past;
 mod progress;

@@ -56,8 +56,8 @@ pub struct At {
 }
 
 impl At {
-    /// 0 for now.
-    pub async fn revision(&self, client: &Client) -> Result<i64, Failure> {
-        self.at.unwrap_or(When::Revision(0)).revision(client).await
+    /// Revision 0 stands for now.
+    pub fn when(&self) -> When {
+        self.at.unwrap_or(When::Revision(0))
     }
 }

@@ -90,6 +90,10 @@ impl TlsArgs {
         self
     }
 
+    pub fn has_certificate(&self) -> bool {
+        self.cert.is_some()
+    }
+
     /// As they would be typed.
     pub fn flags(&self) -> Vec<OsString> {
         let path = |path: &Option<PathBuf>| path.clone().map(OsString::from);

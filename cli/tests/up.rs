@@ -19,9 +19,13 @@ pub(crate) struct Up {
 
 impl Up {
     pub(crate) fn new(replicas: u32) -> Up {
+        Up::at(free_ports(), replicas)
+    }
+
+    pub(crate) fn at(base: u16, replicas: u32) -> Up {
         let up = Up {
             dir: tempfile::tempdir().expect("a directory"),
-            base: free_ports(),
+            base,
             running: None,
         };
         up.write(replicas);

@@ -6,6 +6,7 @@ import { Refusal, call, token } from "./api";
 import { BackupPage } from "./archive";
 import { clusterName, healthOf, loadCluster } from "./cluster";
 import { Keys } from "./keys";
+import { Keyspaces } from "./keyspaces";
 import { Leases, Locks } from "./leases";
 import { useChanges, useLoad, useTicks } from "./live";
 import { Members, Slow } from "./members";
@@ -24,13 +25,14 @@ const PAGES = {
   users: "Users",
   slow: "Slow log",
   backup: "Backup",
+  keyspaces: "Keyspaces",
 };
-const ROOT_PAGES = ["slow", "backup"];
+const ROOT_PAGES = ["slow", "backup", "keyspaces"];
 const THEME = "quorate-theme";
 const PERMISSION_DENIED = 7;
 
 const SHORTCUTS = [
-  ["1 to 8", "Go to a page"],
+  ["1 to 9", "Go to a page"],
   ["t", "Focus the key tree, then use the arrow keys, Page Up, Page Down, Home, End and Enter"],
   ["/", "Search"],
   ["m", "View keys at an earlier time"],
@@ -170,6 +172,7 @@ function App() {
             {page === "users" && <Users reloadRights={reload} />}
             {page === "slow" && <Slow />}
             {page === "backup" && <BackupPage status={cluster?.status} />}
+            {page === "keyspaces" && <Keyspaces />}
           </RightsContext.Provider>
         ) : (
           error &&

@@ -945,6 +945,26 @@ export const withUsers = {
     await reader.see("Only users with the root role");
   },
 
+  async "root sees each keyspace with its limits, and reaches its keys"({ reader, store }) {
+    const settings = { clients: ["<b>tenant"], quota_bytes: 2048, requests_per_second: 5 };
+    const { generation } = await until("the feature level allows keyspaces", () =>
+      store.call("keyspace/set", { name: "shop", settings: { ...settings, suspended: true } }),
+    );
+    try {
+      await store.put("keyspaces/shop/order", "paid");
+      await reader.open("keyspaces");
+      await reader.logIn("root");
+      for (const text of ["suspended", "of 2.0", "5 requests/s", "<b>tenant"]) {
+        await reader.see(text);
+      }
+      await auditEveryLook(reader);
+      await reader.follow("shop");
+      await reader.row("order").waitFor();
+    } finally {
+      await store.call("keyspace/remove", { name: "shop", generation, delete_keys: true });
+    }
+  },
+
   async "a certificate is a login"({ another, certificate }) {
     const ada = await another(certificate.origin, {
       ignoreHTTPSErrors: true,

@@ -79,6 +79,10 @@ pub mod sim {
     pub use crate::jwt::Jwt;
     pub use crate::server::admin_server;
     pub use crate::server::grpc::convert::{delete_range, put, range, txn};
+    pub use crate::server::grpc::keyspace::{list as list_keyspaces, set as set_keyspace};
+    pub use crate::server::grpc::keyspace_moves::{
+        export as export_keyspace, step as move_keyspace,
+    };
     pub use crate::server::grpc::txn_wire::decode as decode_txn;
     pub use crate::service::{
         Call, Check, Code, Config, Password, Probe, Service, Status, Watch, WatchPayload,

@@ -26,9 +26,9 @@ const INVALID: &str = "invalid auth token";
 const DENIED: &str = "permission denied";
 /// Whatever they are sent with.
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
-    Children Search Leases Claims Rights Overview Versions";
+    Children Search Leases Claims Rights Overview Versions Routes";
 const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep List Set Remove \
-    Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
+    Export Move Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";
 

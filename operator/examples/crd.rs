@@ -1,5 +1,4 @@
-//! Prints the CustomResourceDefinition of `KvCluster`: `cargo run -p quorate-operator --example
-//! crd`.
+//! Prints the CustomResourceDefinitions: `cargo run -p quorate-operator --example crd`.
 //!
 //! `deploy/crds.yaml` is this output; CI compares the two.
 

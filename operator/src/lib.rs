@@ -19,8 +19,8 @@
 //!
 //! Read the modules in this order: `crd` (the resource), `desired` and `observed` (the planner's
 //! inputs), `record` (state that must survive a crash), `plan` (decisions), `status` (reporting),
-//! `reconcile` (one pass) and `platform` (effects). The crate exports only what `quorate` and the
-//! simulator use.
+//! `reconcile` (one pass) and `platform` (effects). `keyspace` makes the decisions about a
+//! `KvKeyspace`. The crate exports only what `quorate` and the simulator use.
 //!
 //! Must not know: the consensus core or the node. Members are reached only through the API.
 
@@ -28,6 +28,7 @@ mod certificates;
 mod crd;
 mod desired;
 mod ids;
+mod keyspace;
 mod manifest;
 mod observed;
 mod plan;
@@ -50,9 +51,16 @@ pub use certificates::{Authority, ClusterNames, Holder, Issued, Use};
 pub use crd::{
     ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
     ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, ConditionStatus, KvClusterStatus,
-    MemberStatus, crd_yaml,
+    KvKeyspaceStatus, MemberStatus, crd_yaml,
 };
 pub use manifest::validated;
 pub use platform::local;
 pub use process::{LeaseName, Settings, run};
 pub use settings::history_bytes;
+
+/// Moves a keyspace between clusters and changes its routes, with or without Kubernetes.
+pub mod partitions {
+    pub use crate::keyspace::moving::{Order, Outcome, move_id};
+    pub use crate::keyspace::routing::route_change;
+    pub use crate::platform::mover::{Mover, Side};
+}

@@ -62,6 +62,8 @@ pub struct ObjectView {
     /// Our finalizer is on the object. A platform without finalizers says `true` until
     /// `Step::DropFinalizer` was applied.
     pub finalizer: bool,
+    /// The KvKeyspaces that have a partition in it. They are read only during its deletion.
+    pub keyspaces: Seen<Vec<String>>,
     /// Requests in annotations stay where they are: a manifest file is the user's own.
     pub requests_stay: bool,
     /// A newer version of the spec exists and cannot be read; the text names file, line and field.

@@ -5,6 +5,7 @@
 use crate::client::Client;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{self, Cluster, Server};
+use quorate_support::keyspaces::Admin;
 use quorate_support::releases::RELEASES;
 use quorate_support::{fixtures, shell, wait};
 use serde_json::{Value, json};
@@ -201,13 +202,14 @@ fn record(client: &Client, command: &str, login: &str) -> Result<Value> {
 
 /// Adds a keyspace with keys, a lease and a compaction, and a suspended one. Returns the commands
 /// that read them.
-fn write_keyspaces(client: &Client) -> Result<[String; 4]> {
+fn write_keyspaces(client: &Client) -> Result<[String; 5]> {
     let root = |command: &str| client.json(&format!("{command} --user=root:root"));
     let shop = |command: &str| client.json(&format!("{command} --user=shop:shop"));
     client.json_with_input("user add shop --user=root:root", b"shop")?;
     root("keyspace add shop --client=shop --quota=1Mi --write-bytes-per-second=1Mi")?;
     root("keyspace add idle --client=idle-1 --client=idle-2 --requests-per-second=5")?;
     root("keyspace suspend idle")?;
+    write_partitions(client)?;
     let granted = shop("lease grant 9000000000")?;
     let lease = granted["id"]
         .as_str()
@@ -217,9 +219,49 @@ fn write_keyspaces(client: &Client) -> Result<[String; 4]> {
     shop(&format!("compact {compacted}"))?;
     Ok([
         "keyspace list",
+        "keyspace routes routed",
         "get  --prefix --user=shop:shop",
         "lease list --user=shop:shop",
         "history order --user=shop:shop",
     ]
     .map(str::to_owned))
+}
+
+/// Adds a keyspace with routes, one that a move has left, and one that a move is filling.
+fn write_partitions(client: &Client) -> Result<()> {
+    let admin = Admin::logged_in(client.endpoint.clone(), "root")?;
+    let call = |route: &str, name: &str, mut body: Value| {
+        let listed = admin.call("keyspace/list", &json!({"name": name}))?;
+        (body["name"], body["generation"]) =
+            (name.into(), listed["keyspaces"][0]["generation"].clone());
+        admin.call(route, &body).map(drop)
+    };
+    let partitions = json!([
+        {"name": "main", "endpoints": ["http://main:2379"]},
+        {"name": "other", "endpoints": ["http://other:2379"], "prefixes": ["YS8="]},
+    ]);
+    for commit in [false, true, false] {
+        let routes = json!({"partition": "main", "partitions": partitions});
+        call(
+            "keyspace/set",
+            "routed",
+            json!({"routes": {"routes": routes, "commit": commit}}),
+        )?;
+    }
+    call("keyspace/set", "left", json!({}))?;
+    call("keyspace/move", "left", json!({"move_id": 1, "freeze": {}}))?;
+    let seal = json!({"below_revision": 1 << 30, "endpoints": ["http://other:2379"]});
+    call("keyspace/move", "left", json!({"move_id": 1, "seal": seal}))?;
+    call(
+        "keyspace/move",
+        "filling",
+        json!({"move_id": 2, "prepare": {"revision": 1 << 30}}),
+    )?;
+    let entry = json!({"key": "a2V5c3BhY2VzL2ZpbGxpbmcvaw==", "create_revision": 2, "version": 3, "lease": 9});
+    let page = json!({"entries": [entry], "leases": [{"id": 9, "ttl": 5}]});
+    call(
+        "keyspace/move",
+        "filling",
+        json!({"move_id": 2, "import": {"page": page}}),
+    )
 }

@@ -1112,6 +1112,141 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("quorate.admin.v1.Admin", "DeclareAuth"));
             self.inner.unary(req, path, codec).await
         }
+        /// The calls of quorate.keyspace.v1.Keyspaces, which need no user on this port.
+        pub async fn list_keyspaces(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::keyspace::v1::ListRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::ListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/ListKeyspaces",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "ListKeyspaces"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a keyspace, or replaces its settings.
+        pub async fn set_keyspace(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::keyspace::v1::SetRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::SetResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/SetKeyspace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "SetKeyspace"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes a keyspace with its keys and leases.
+        pub async fn remove_keyspace(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::keyspace::v1::RemoveRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::RemoveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/RemoveKeyspace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "RemoveKeyspace"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads one page of a keyspace for a move.
+        pub async fn export_keyspace(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::keyspace::v1::ExportRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::ExportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/ExportKeyspace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "ExportKeyspace"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes one step of a move.
+        pub async fn move_keyspace(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                super::super::super::keyspace::v1::MoveRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::MoveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.admin.v1.Admin/MoveKeyspace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.admin.v1.Admin", "MoveKeyspace"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
         pub async fn brief(
             &mut self,
@@ -1233,6 +1368,46 @@ pub mod admin_server {
             request: tonic::Request<super::DeclareAuthRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeclareAuthResponse>,
+            tonic::Status,
+        >;
+        /// The calls of quorate.keyspace.v1.Keyspaces, which need no user on this port.
+        async fn list_keyspaces(
+            &self,
+            request: tonic::Request<super::super::super::keyspace::v1::ListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::ListResponse>,
+            tonic::Status,
+        >;
+        /// Creates a keyspace, or replaces its settings.
+        async fn set_keyspace(
+            &self,
+            request: tonic::Request<super::super::super::keyspace::v1::SetRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::SetResponse>,
+            tonic::Status,
+        >;
+        /// Removes a keyspace with its keys and leases.
+        async fn remove_keyspace(
+            &self,
+            request: tonic::Request<super::super::super::keyspace::v1::RemoveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::RemoveResponse>,
+            tonic::Status,
+        >;
+        /// Reads one page of a keyspace for a move.
+        async fn export_keyspace(
+            &self,
+            request: tonic::Request<super::super::super::keyspace::v1::ExportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::ExportResponse>,
+            tonic::Status,
+        >;
+        /// Takes one step of a move.
+        async fn move_keyspace(
+            &self,
+            request: tonic::Request<super::super::super::keyspace::v1::MoveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::keyspace::v1::MoveResponse>,
             tonic::Status,
         >;
         /// Tells the node what the operator does and awaits, for its console. Nothing follows from it.
@@ -1870,6 +2045,246 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeclareAuthSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/ListKeyspaces" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListKeyspacesSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<
+                        super::super::super::keyspace::v1::ListRequest,
+                    > for ListKeyspacesSvc<T> {
+                        type Response = super::super::super::keyspace::v1::ListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::keyspace::v1::ListRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::list_keyspaces(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListKeyspacesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/SetKeyspace" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetKeyspaceSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<
+                        super::super::super::keyspace::v1::SetRequest,
+                    > for SetKeyspaceSvc<T> {
+                        type Response = super::super::super::keyspace::v1::SetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::keyspace::v1::SetRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::set_keyspace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetKeyspaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/RemoveKeyspace" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveKeyspaceSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<
+                        super::super::super::keyspace::v1::RemoveRequest,
+                    > for RemoveKeyspaceSvc<T> {
+                        type Response = super::super::super::keyspace::v1::RemoveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::keyspace::v1::RemoveRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::remove_keyspace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveKeyspaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/ExportKeyspace" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExportKeyspaceSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<
+                        super::super::super::keyspace::v1::ExportRequest,
+                    > for ExportKeyspaceSvc<T> {
+                        type Response = super::super::super::keyspace::v1::ExportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::keyspace::v1::ExportRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::export_keyspace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExportKeyspaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.admin.v1.Admin/MoveKeyspace" => {
+                    #[allow(non_camel_case_types)]
+                    struct MoveKeyspaceSvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<
+                        super::super::super::keyspace::v1::MoveRequest,
+                    > for MoveKeyspaceSvc<T> {
+                        type Response = super::super::super::keyspace::v1::MoveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::keyspace::v1::MoveRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::move_keyspace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MoveKeyspaceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

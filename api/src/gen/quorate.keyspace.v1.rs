@@ -18,11 +18,87 @@ pub struct Settings {
     #[prost(bool, tag = "5")]
     pub suspended: bool,
 }
+/// The part of a keyspace that one cluster stores.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Partition {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The URLs that its clients connect to.
+    #[prost(string, repeated, tag = "2")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The key prefixes that it stores. If any partition has prefixes, exactly one has none, and that
+    /// one stores all other keys. Otherwise every partition accepts every key.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The routing table of a keyspace, as one of its partitions has it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Routes {
+    /// The name of the partition that has this table.
+    #[prost(string, tag = "1")]
+    pub partition: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<Partition>,
+}
+/// Prepare a new table in every partition, and only then commit it in each.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteChange {
+    #[prost(message, optional, tag = "1")]
+    pub routes: ::core::option::Option<Routes>,
+    /// If false, the partition stops serving the keys that it loses. This fails if it holds any.
+    /// If true, the table takes effect, and the partition serves the keys that it gains.
+    #[prost(bool, tag = "2")]
+    pub commit: bool,
+}
+/// How much of the source a move has copied. Keys are copied in rounds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Progress {
+    /// The round copies the changes after this revision of the source. It is 0 in the first round.
+    #[prost(int64, tag = "1")]
+    pub since: i64,
+    /// The round copies the state at this revision of the source. It is 0 before the first round.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+    /// The generation of the source if it was frozen when the round began, and otherwise 0.
+    #[prost(uint64, tag = "3")]
+    pub frozen_generation: u64,
+    /// The start of the next page. It is absent when the round is complete.
+    #[prost(message, optional, tag = "4")]
+    pub next: ::core::option::Option<Cursor>,
+    /// The number of rounds that have begun.
+    #[prost(uint32, tag = "5")]
+    pub rounds: u32,
+    /// The number of pages of this round that had keys.
+    #[prost(uint32, tag = "6")]
+    pub pages: u32,
+    /// Whether the checksums of the source and the target have matched.
+    #[prost(bool, tag = "7")]
+    pub verified: bool,
+    /// Identifies the source, so that a restored source starts the move again.
+    #[prost(uint64, tag = "8")]
+    pub origin: u64,
+}
+/// A position in a round, which copies the keys and then the leases.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cursor {
+    #[prost(oneof = "cursor::Position", tags = "1, 2")]
+    pub position: ::core::option::Option<cursor::Position>,
+}
+/// Nested message and enum types in `Cursor`.
+pub mod cursor {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Position {
+        #[prost(bytes, tag = "1")]
+        Key(::prost::bytes::Bytes),
+        #[prost(int64, tag = "2")]
+        Lease(i64),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Changes whenever the settings are saved.
+    /// Changes whenever the settings are saved, and with the steps of a move.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
     #[prost(message, optional, tag = "3")]
@@ -39,6 +115,29 @@ pub struct Keyspace {
     /// The revision at which its clients last compacted, or 0.
     #[prost(int64, tag = "7")]
     pub compact_revision: i64,
+    /// The routing table, if it has one.
+    #[prost(message, optional, tag = "8")]
+    pub routes: ::core::option::Option<Routes>,
+    /// The table that was prepared and is not committed yet.
+    #[prost(message, optional, tag = "9")]
+    pub next_routes: ::core::option::Option<Routes>,
+    #[prost(enumeration = "Stage", tag = "10")]
+    pub stage: i32,
+    /// The move that it takes part in, unless it is active.
+    #[prost(uint64, tag = "11")]
+    pub move_id: u64,
+    /// The move that created it, or 0.
+    #[prost(uint64, tag = "12")]
+    pub arrived_by: u64,
+    /// The revision at which it was created, or at which the last step of its move took effect.
+    #[prost(int64, tag = "13")]
+    pub created_revision: i64,
+    /// Set while it is being filled.
+    #[prost(message, optional, tag = "14")]
+    pub progress: ::core::option::Option<Progress>,
+    /// Differs from the ID of every earlier keyspace of this cluster.
+    #[prost(uint64, tag = "15")]
+    pub id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRequest {
@@ -50,8 +149,16 @@ pub struct ListRequest {
 pub struct ListResponse {
     #[prost(message, repeated, tag = "1")]
     pub keyspaces: ::prost::alloc::vec::Vec<Keyspace>,
+    #[prost(uint64, tag = "2")]
+    pub cluster_id: u64,
+    /// The cluster's revision after the keyspaces were read.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+    /// The IDs of all moves to this cluster that are in progress.
+    #[prost(uint64, repeated, tag = "4")]
+    pub inbound_moves: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -60,6 +167,9 @@ pub struct SetRequest {
     pub generation: u64,
     #[prost(message, optional, tag = "3")]
     pub settings: ::core::option::Option<Settings>,
+    /// If absent, the routing table stays as it is.
+    #[prost(message, optional, tag = "4")]
+    pub routes: ::core::option::Option<RouteChange>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetResponse {
@@ -80,6 +190,190 @@ pub struct RemoveRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoutesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RoutesResponse {
+    /// Absent if the caller has no keyspace, or if its keyspace has no table.
+    #[prost(message, optional, tag = "1")]
+    pub routes: ::core::option::Option<Routes>,
+}
+/// A key with its prefix, as it is stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Entry {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "3")]
+    pub create_revision: i64,
+    /// 0 if the key was deleted.
+    #[prost(int64, tag = "4")]
+    pub version: i64,
+    #[prost(int64, tag = "5")]
+    pub lease: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lease {
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// The granted TTL, in seconds.
+    #[prost(uint64, tag = "2")]
+    pub ttl: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseSpan {
+    #[prost(int64, tag = "1")]
+    pub first: i64,
+    #[prost(int64, tag = "2")]
+    pub last: i64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Page {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<Entry>,
+    /// The leases of these entries, or all leases in `lease_span`.
+    #[prost(message, repeated, tag = "2")]
+    pub leases: ::prost::alloc::vec::Vec<Lease>,
+    #[prost(message, optional, tag = "3")]
+    pub lease_span: ::core::option::Option<LeaseSpan>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Only the changes after this revision are read. 0 reads all keys.
+    #[prost(int64, tag = "2")]
+    pub since: i64,
+    /// The revision to read at. 0 is the latest.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+    /// The start of the page. If absent, the response has the checksum of all keys instead of a page.
+    #[prost(message, optional, tag = "4")]
+    pub from: ::core::option::Option<Cursor>,
+    /// The page ends when it has this many bytes, or at the server's limit of 512 KiB.
+    #[prost(uint64, tag = "5")]
+    pub bytes_max: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<Page>,
+    /// Absent after the last page.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<Cursor>,
+    /// Covers the keys, values, create revisions, versions and lease IDs.
+    #[prost(uint32, tag = "3")]
+    pub checksum: u32,
+    /// Set instead of a result if the cluster does not have these revisions.
+    #[prost(bool, tag = "4")]
+    pub unreadable: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MoveRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The generation that the keyspace must have, or 0 if it must not exist.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(uint64, tag = "3")]
+    pub move_id: u64,
+    #[prost(oneof = "move_request::Step", tags = "4, 5, 6, 7, 8, 9, 10")]
+    pub step: ::core::option::Option<move_request::Step>,
+}
+/// Nested message and enum types in `MoveRequest`.
+pub mod move_request {
+    /// Creates an empty target, or empties it, and raises the cluster's revision.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Prepare {
+        /// The cluster's revision rises to at least this.
+        #[prost(int64, tag = "1")]
+        pub revision: i64,
+        /// The size that must fit into the cluster.
+        #[prost(uint64, tag = "2")]
+        pub bytes: u64,
+        #[prost(message, optional, tag = "3")]
+        pub progress: ::core::option::Option<super::Progress>,
+    }
+    /// Applies a page to the target.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Import {
+        #[prost(message, optional, tag = "1")]
+        pub page: ::core::option::Option<super::Page>,
+        #[prost(message, optional, tag = "2")]
+        pub progress: ::core::option::Option<super::Progress>,
+    }
+    /// Makes the frozen source a copy that never serves again.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Seal {
+        /// The step fails unless the cluster's revision is below this.
+        #[prost(int64, tag = "1")]
+        pub below_revision: i64,
+        /// The URLs that its clients are sent to. Empty if their endpoint stays the same.
+        #[prost(string, repeated, tag = "2")]
+        pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Empty {}
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Step {
+        #[prost(message, tag = "4")]
+        Prepare(Prepare),
+        #[prost(message, tag = "5")]
+        Import(Import),
+        /// Makes the source reject its clients. It thaws by itself after 10 seconds.
+        #[prost(message, tag = "6")]
+        Freeze(Empty),
+        #[prost(message, tag = "7")]
+        Thaw(Empty),
+        #[prost(message, tag = "8")]
+        Seal(Seal),
+        /// Makes the target serve its clients.
+        #[prost(message, tag = "9")]
+        Activate(Empty),
+        /// Removes a target that is being filled.
+        #[prost(message, tag = "10")]
+        Discard(Empty),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Stage {
+    /// The keyspace serves its clients.
+    Active = 0,
+    /// It is the target of a move, and is being filled.
+    Filling = 1,
+    /// It is the source of a move, and rejects its clients for a moment.
+    Frozen = 2,
+    /// It is the copy that a move has left behind. It never serves again.
+    Moved = 3,
+}
+impl Stage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Active => "ACTIVE",
+            Self::Filling => "FILLING",
+            Self::Frozen => "FROZEN",
+            Self::Moved => "MOVED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ACTIVE" => Some(Self::Active),
+            "FILLING" => Some(Self::Filling),
+            "FROZEN" => Some(Self::Frozen),
+            "MOVED" => Some(Self::Moved),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod keyspaces_client {
     #![allow(
@@ -235,6 +529,72 @@ pub mod keyspaces_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Remove"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the partitions of the caller's own keyspace. Any user may call it.
+        pub async fn routes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RoutesRequest>,
+        ) -> std::result::Result<tonic::Response<super::RoutesResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.keyspace.v1.Keyspaces/Routes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Routes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reads one page of a keyspace for a move.
+        pub async fn export(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ExportResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.keyspace.v1.Keyspaces/Export",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Export"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes one step of a move. docs/design/keyspace-moves.md describes the steps.
+        pub async fn r#move(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveRequest>,
+        ) -> std::result::Result<tonic::Response<super::MoveResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.keyspace.v1.Keyspaces/Move",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.keyspace.v1.Keyspaces", "Move"));
             self.inner.unary(req, path, codec).await
         }
     }

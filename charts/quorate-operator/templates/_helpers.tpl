@@ -65,13 +65,13 @@ app.kubernetes.io/component: operator
      and written by name and never listed. */}}
 {{- define "quorate.rules" -}}
 - apiGroups: [quorate.dev]
-  resources: [kvclusters]
+  resources: [kvclusters, kvkeyspaces]
   verbs: [get, list, watch, patch]
 - apiGroups: [quorate.dev]
-  resources: [kvclusters/status]
+  resources: [kvclusters/status, kvkeyspaces/status]
   verbs: [get, update, patch]
 - apiGroups: [quorate.dev]
-  resources: [kvclusters/finalizers]
+  resources: [kvclusters/finalizers, kvkeyspaces/finalizers]
   verbs: [update]
 - apiGroups: [apps]
   resources: [statefulsets]

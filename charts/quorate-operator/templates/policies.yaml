@@ -56,15 +56,16 @@ spec:
       - apiGroups: [quorate.dev]
         apiVersions: [v1alpha1]
         operations: [DELETE]
-        resources: [kvclusters]
+        resources: [kvclusters, kvkeyspaces]
   validations:
     - expression: >-
         has(oldObject.metadata.annotations)
         && 'quorate.dev/allow-deletion' in oldObject.metadata.annotations
         && oldObject.metadata.annotations['quorate.dev/allow-deletion'] == 'true'
       messageExpression: >-
-        "this KvCluster is protected: run `kubectl -n " + request.namespace
-        + " annotate kvc " + oldObject.metadata.name + " quorate.dev/allow-deletion=true` first"
+        "this " + oldObject.kind + " is protected: run `kubectl -n " + request.namespace + " annotate "
+        + (oldObject.kind == "KvCluster" ? "kvc " : "kvk ") + oldObject.metadata.name
+        + " quorate.dev/allow-deletion=true` first"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -134,7 +135,7 @@ spec:
     - expression: params.metadata.?annotations[?'quorate.dev/allow-deletion'].orValue('') == 'true'
       messageExpression: >-
         "this namespace holds the data of a KvCluster: run `kubectl -n " + params.metadata.namespace
-        + " annotate kvc,pvc --all quorate.dev/allow-deletion=true` first"
+        + " annotate kvc,kvk,pvc --all quorate.dev/allow-deletion=true` first"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,7 +1,7 @@
 {{- if and .Values.rbac.create .Values.rbac.aggregate }}
 {{- $name := include "quorate.fullname" . }}
 {{- $labels := include "quorate.labels" . }}
-# People with the built-in roles of a namespace may do with its KvClusters what the role says.
+# People with the built-in roles of a namespace may do with its clusters and keyspaces what the role says.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -13,7 +13,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters, kvclusters/status, kvclusters/scale]
+    resources: [kvclusters, kvclusters/status, kvclusters/scale, kvkeyspaces, kvkeyspaces/status]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -26,7 +26,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters, kvclusters/scale]
+    resources: [kvclusters, kvclusters/scale, kvkeyspaces]
     verbs: [create, update, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -38,6 +38,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters]
+    resources: [kvclusters, kvkeyspaces]
     verbs: [deletecollection]
 {{- end }}

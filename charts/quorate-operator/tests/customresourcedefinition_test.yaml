@@ -2,7 +2,13 @@ suite: definition
 templates: [customresourcedefinition.yaml]
 release: {name: quorate, namespace: quorate-system}
 tests:
+  - it: includes KvKeyspace
+    documentIndex: 1
+    asserts:
+      - equal: {path: metadata.name, value: kvkeyspaces.quorate.dev}
+      - equal: {path: 'metadata.annotations["helm.sh/resource-policy"]', value: keep}
   - it: outlives the chart
+    documentIndex: 0
     asserts:
       - isKind: {of: CustomResourceDefinition}
       - equal: {path: metadata.name, value: kvclusters.quorate.dev}

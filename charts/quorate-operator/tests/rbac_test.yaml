@@ -17,9 +17,9 @@ tests:
       - equal:
           path: rules
           value:
-            - {apiGroups: [quorate.dev], resources: [kvclusters], verbs: [get, list, watch, patch]}
-            - {apiGroups: [quorate.dev], resources: [kvclusters/status], verbs: [get, update, patch]}
-            - {apiGroups: [quorate.dev], resources: [kvclusters/finalizers], verbs: [update]}
+            - {apiGroups: [quorate.dev], resources: [kvclusters, kvkeyspaces], verbs: [get, list, watch, patch]}
+            - {apiGroups: [quorate.dev], resources: [kvclusters/status, kvkeyspaces/status], verbs: [get, update, patch]}
+            - {apiGroups: [quorate.dev], resources: [kvclusters/finalizers, kvkeyspaces/finalizers], verbs: [update]}
             - {apiGroups: [apps], resources: [statefulsets], verbs: [get, list, watch, create, patch, delete]}
             - {apiGroups: [''], resources: [pods], verbs: [get, list, watch, patch, delete]}
             - {apiGroups: [''], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch, delete]}

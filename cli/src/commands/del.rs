@@ -5,11 +5,11 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::DeleteRangeRequest;
 use serde_json::{Value, json};
 
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::KeyRange;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value};
+use crate::partitions::client_for;
 
 use super::get;
 
@@ -40,7 +40,7 @@ pub async fn run(args: DelArgs, common: &Common) -> Result<(), Failure> {
         range_end: interval.range_end.clone().into(),
         prev_kv: args.prev_kv,
     };
-    let client = Client::new(common)?;
+    let client = client_for(common, &interval.key).await?;
     let call = async |channel| {
         let mut kv = api::kv(channel);
         kv.delete_range(request).await

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::input::{Interval, key_bytes};
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
+use crate::partitions::client_for;
 use crate::past::When;
 
 /// Options of `diff`.
@@ -110,14 +111,20 @@ async fn states(
 }
 
 pub async fn diff(args: DiffArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
+    let (printer, client) = (
+        Printer::endless(common)?,
+        client_for(common, args.key.as_encoded_bytes()).await?,
+    );
     let interval = interval(&args.key, args.prefix)?;
     let (then, now) = states(&client, &interval, args.from, args.to).await?;
     changes::compare(then, now, |change| difference::print(&printer, &change)).await
 }
 
 pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
-    let (printer, client) = (Printer::new(common, Format::Simple), Client::new(common)?);
+    let (printer, client) = (
+        Printer::new(common, Format::Simple),
+        client_for(common, args.key.as_encoded_bytes()).await?,
+    );
     let interval = interval(&args.key, args.prefix)?;
     if args.to.is_none() && args.archive.has_many_points() {
         return Err(Failure::usage(

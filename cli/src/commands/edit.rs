@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::input::{key_bytes, read_file};
 use crate::options::{Common, Format};
 use crate::output::{Printer, shown};
+use crate::partitions::client_for;
 
 /// Options of `edit`.
 #[derive(Args, Debug)]
@@ -31,7 +32,8 @@ pub struct EditArgs {
 }
 
 pub async fn run(args: EditArgs, common: &Common) -> Result<(), Failure> {
-    let (key, client) = (key_bytes(&args.key)?, Client::new(common)?);
+    let key = key_bytes(&args.key)?;
+    let client = client_for(common, &key).await?;
     let printer = Printer::new(common, Format::Simple);
     let before = changes::read(&client, &key, 0).await?;
     let old = before

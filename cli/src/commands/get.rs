@@ -11,6 +11,7 @@ use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{self, Printer, Table, counted, escaped, header, key_value, shown};
+use crate::partitions::client_for;
 use crate::past::When;
 
 /// Options of `get`.
@@ -127,7 +128,7 @@ impl GetArgs {
 pub async fn run(args: GetArgs, common: &Common) -> Result<(), Failure> {
     let interval = args.range.interval()?;
     let mut request = args.request(&interval);
-    let client = Client::new(common)?;
+    let client = client_for(common, &interval.key).await?;
     if let Some(when) = args.at {
         request.revision = when.revision(&client).await?;
     }

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::input::key_bytes;
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, escaped};
+use crate::partitions::client_for;
 
 /// Options of `history`.
 #[derive(Args, Debug)]
@@ -44,7 +45,8 @@ pub async fn of_key(client: &Client, key: &[u8], limit: u64) -> Result<ChangesRe
 }
 
 pub async fn run(args: HistoryArgs, common: &Common) -> Result<(), Failure> {
-    let (key, client) = (key_bytes(&args.key)?, Client::new(common)?);
+    let key = key_bytes(&args.key)?;
+    let client = client_for(common, &key).await?;
     let ChangesResponse {
         changes,
         compact_revision,

@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::input::{parse_lease, parse_ttl};
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped};
+use crate::partitions::client_for;
 
 /// Options of `lease`.
 #[derive(Args, Debug)]
@@ -25,6 +26,9 @@ Examples:
 pub struct LeaseArgs {
     #[command(subcommand)]
     verb: Verb,
+    /// In a keyspace with partitions, use the partition that stores this key.
+    #[arg(long, global = true, value_name = "KEY")]
+    for_key: Option<std::ffi::OsString>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -146,7 +150,11 @@ fn ended(id: i64) -> Failure {
 }
 
 pub async fn run(args: LeaseArgs, common: &Common) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::new(common, Format::Simple));
+    let client = match &args.for_key {
+        Some(key) => client_for(common, key.as_encoded_bytes()).await?,
+        None => Client::new(common)?,
+    };
+    let printer = Printer::new(common, Format::Simple);
     match args.verb {
         Verb::Grant { ttl } => {
             let held = Held::grant(&client, ttl).await?;

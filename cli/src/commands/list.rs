@@ -2,17 +2,18 @@
 //!
 //! The simple format is streamed page by page. The table and JSON formats hold all keys in memory.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
 use quorate_api::etcdserverpb::{RangeRequest, RangeResponse};
 
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{Interval, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table};
+use crate::partitions::Partitions;
 use crate::past::When;
 
 use super::get;
@@ -61,54 +62,22 @@ pub struct ListArgs {
 pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
     let interval = Interval::prefix(args.prefix.as_bytes());
     let printer = Printer::new(common, Format::Simple);
-    let streamed = printer.format() == Format::Simple;
     let keys_only = !args.values;
-    let what = format!("prefix {}", crate::output::shown(args.prefix.as_bytes()));
     let mut collected: Option<RangeResponse> = None;
-    let mut from = interval.key.clone();
-    let when = args.at.unwrap_or(When::Revision(args.rev));
-    let mut revision = when.revision(&Client::new(common)?).await?;
-    let mut left = if args.limit == 0 {
-        i64::MAX
-    } else {
-        args.limit
-    };
-    loop {
-        let client = Client::new(common)?;
-        let request = RangeRequest {
-            key: from.clone().into(),
-            range_end: interval.range_end.clone().into(),
-            limit: left.min(PAGE_KEYS),
-            revision,
-            serializable: args.serializable,
-            keys_only,
-            ..RangeRequest::default()
-        };
-        let mut page = client.range(&what, request).await?;
-        if revision == 0 {
-            revision = page.header.as_ref().map_or(0, |header| header.revision);
-        }
-        if streamed {
-            get::print_lines(&printer, &page.kvs, keys_only)?;
-        }
-        left -= i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
-        let done = !page.more || left <= 0 || page.kvs.is_empty();
-        if let Some(last) = page.kvs.last() {
-            from = last.key.to_vec();
-            from.push(0);
-        }
+    read_pages(&args, &interval, common, |mut page| {
         match &mut collected {
-            _ if streamed => {}
+            _ if printer.format() == Format::Simple => {
+                get::print_lines(&printer, &page.kvs, keys_only)?
+            }
             None => collected = Some(page),
             Some(first) => {
                 first.kvs.append(&mut page.kvs);
-                first.more = page.more;
+                (first.count, first.more) = (first.count + page.count, page.more);
             }
         }
-        if done {
-            break;
-        }
-    }
+        Ok(())
+    })
+    .await?;
     let Some(answer) = collected else {
         return Ok(());
     };
@@ -120,4 +89,64 @@ pub async fn run(args: ListArgs, common: &Common) -> Result<(), Failure> {
         table.row(get::row(kv, keys_only));
     }
     printer.table(&table)
+}
+
+/// Only the first page of each partition's range has a count, so the counts add up to the total.
+async fn read_pages(
+    args: &ListArgs,
+    interval: &Interval,
+    common: &Common,
+    mut take: impl FnMut(RangeResponse) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let what = format!("prefix {}", crate::output::shown(args.prefix.as_bytes()));
+    let (partitions, when) = (
+        Partitions::load(common).await?,
+        args.at.unwrap_or(When::Revision(args.rev)),
+    );
+    let mut revisions = BTreeMap::from_iter(partitions.revisions(interval, when).await?);
+    let (mut left, mut more) = (
+        if args.limit == 0 {
+            i64::MAX
+        } else {
+            args.limit
+        },
+        false,
+    );
+    let is_merged = revisions.len() > 1;
+    for (partition, Interval { key, range_end }) in partitions.split(interval) {
+        let (revision, mut from) = (revisions.entry(partition).or_default(), key.clone());
+        loop {
+            let request = RangeRequest {
+                key: from.clone().into(),
+                range_end: range_end.clone().into(),
+                limit: left.min(PAGE_KEYS),
+                revision: *revision,
+                serializable: args.serializable,
+                keys_only: !args.values,
+                count_only: left <= 0,
+                ..RangeRequest::default()
+            };
+            let mut page = partitions.client(partition).range(&what, request).await?;
+            let header = page.header.get_or_insert_default();
+            if *revision == 0 {
+                *revision = header.revision;
+            }
+            if is_merged {
+                header.revision = 0;
+            }
+            left -= i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
+            let has_rest = page.count > i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
+            more |= left <= 0 && has_rest;
+            let next = page
+                .kvs
+                .last()
+                .filter(|_| page.more && left > 0)
+                .map(|it| [&it.key[..], &[0]].concat());
+            (page.more, page.count) = (more, if from == key { page.count } else { 0 });
+            take(page)?;
+            let Some(next) = next else { break };
+            from = next;
+        }
+    }
+    Ok(())
 }

@@ -20,6 +20,7 @@ use crate::failure::Failure;
 use crate::input::parse_ttl;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, key_value, put_bytes};
+use crate::partitions::client_for;
 
 /// How often a holder looks whether its key is still there.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +72,13 @@ struct Queue {
     ttl: i64,
 }
 
+impl Queue {
+    /// The lease and the keys of a lock must be in one partition.
+    async fn client(&self, common: &Common) -> Result<Client, Failure> {
+        client_for(common, format!("{}/", self.name).as_bytes()).await
+    }
+}
+
 pub async fn lock(args: LockArgs, common: &Common) -> Result<(), Failure> {
     hold(&args.queue, String::new(), &args.command, common).await
 }
@@ -80,7 +88,7 @@ pub async fn elect(args: ElectArgs, common: &Common) -> Result<(), Failure> {
         return hold(&args.queue, value, &[], common).await;
     }
     let (client, printer, what) = (
-        Client::new(common)?,
+        args.queue.client(common).await?,
         Printer::endless(common)?,
         args.queue.name,
     );
@@ -114,7 +122,7 @@ async fn hold(
     command: &[OsString],
     common: &Common,
 ) -> Result<(), Failure> {
-    let (client, printer) = (Client::new(common)?, Printer::endless(common)?);
+    let (client, printer) = (queue.client(common).await?, Printer::endless(common)?);
     let listen = |kind| {
         signal(kind)
             .map_err(|error| Failure::refused(format!("cannot install signal handlers: {error}")))

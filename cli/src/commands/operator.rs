@@ -30,7 +30,7 @@ pub struct OperatorArgs {
 enum OperatorCommand {
     /// Run the operator on Kubernetes.
     Run(Box<operator_run::RunArgs>),
-    /// Print the KvCluster CustomResourceDefinition.
+    /// Print the CustomResourceDefinitions.
     #[command(after_help = "Example:\n  quorate operator crd | kubectl apply -f -")]
     Crd,
     /// Validate a KvCluster manifest without applying it.

@@ -7,11 +7,11 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb::PutRequest;
 use serde_json::json;
 
-use crate::client::Client;
 use crate::failure::Failure;
 use crate::input::{ValueSource, key_bytes, parse_lease};
 use crate::options::{Common, Format};
 use crate::output::{Printer, Table, header, key_value, shown};
+use crate::partitions::client_for;
 
 /// Options of `put`.
 #[derive(Args, Debug)]
@@ -67,7 +67,7 @@ pub async fn run(args: PutArgs, common: &Common) -> Result<(), Failure> {
         ignore_value: args.ignore_value,
         ignore_lease: args.ignore_lease,
     };
-    let client = Client::new(common)?;
+    let client = client_for(common, &request.key).await?;
     let call = async |channel| api::kv(channel).put(request).await;
     let answer = client.write(&what, call).await?;
 

@@ -10,8 +10,10 @@ use serde_json::{Map, Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::input::Interval;
 use crate::options::{Common, Format};
 use crate::output::{Printer, escaped, put_bytes, shown, size};
+use crate::partitions::Partitions;
 use crate::past::At;
 
 #[derive(Args, Debug)]
@@ -93,20 +95,59 @@ pub async fn children(client: &Client, mut request: ChildrenRequest) -> Result<P
 }
 
 impl Folder {
-    async fn request(&self, client: &Client, limit: u32) -> Result<ChildrenRequest, Failure> {
-        Ok(ChildrenRequest {
-            prefix: self.prefix.as_bytes().to_vec().into(),
-            delimiter: self.delimiter.as_bytes().to_vec().into(),
-            limit,
-            revision: self.at.revision(client).await?,
-            ..ChildrenRequest::default()
-        })
+    /// Reads each partition that has keys with the prefix, and adds up the entries in key order.
+    async fn merged(
+        &self,
+        common: &Common,
+        limit: u32,
+        read: impl AsyncFn(&Client, ChildrenRequest) -> Result<Page, Failure>,
+    ) -> Result<Page, Failure> {
+        let (partitions, prefix) = (Partitions::load(common).await?, self.prefix.as_bytes());
+        let mut pages = Vec::new();
+        for (partition, revision) in partitions
+            .revisions(&Interval::prefix(prefix), self.at.when())
+            .await?
+        {
+            let request = ChildrenRequest {
+                prefix: prefix.to_vec().into(),
+                delimiter: self.delimiter.as_bytes().to_vec().into(),
+                limit,
+                revision,
+                ..ChildrenRequest::default()
+            };
+            pages.push(read(&partitions.client(partition), request).await?);
+        }
+        Ok(pages.into_iter().reduce(merge).unwrap_or_default())
+    }
+}
+
+fn merge(first: Page, second: Page) -> Page {
+    let mut children = [first.children, second.children].concat();
+    children.sort_by(|a, b| (&a.key, a.is_folder).cmp(&(&b.key, b.is_folder)));
+    children.dedup_by(|child, sum| {
+        let is_same = child.key == sum.key && child.is_folder == sum.is_folder;
+        if is_same {
+            (sum.keys, sum.bytes) = (sum.keys + child.keys, sum.bytes + child.bytes);
+            sum.is_partial |= child.is_partial;
+        }
+        is_same
+    });
+    Page {
+        children,
+        next: first.next.max(second.next),
+        revision: 0,
     }
 }
 
 pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
-    let client = Client::new(common)?;
-    let page = children(&client, args.folder.request(&client, args.limit).await?).await?;
+    let mut page = args.folder.merged(common, args.limit, children).await?;
+    if let Some(next) = page
+        .children
+        .drain(page.children.len().min(args.limit as usize)..)
+        .next()
+    {
+        page.next = next.key;
+    }
     let printer = Printer::new(common, Format::Table);
     if printer.format() == Format::Simple {
         page.children
@@ -125,16 +166,29 @@ pub async fn ls(args: LsArgs, common: &Common) -> Result<(), Failure> {
 }
 
 pub async fn du(args: DuArgs, common: &Common) -> Result<(), Failure> {
-    let client = Client::new(common)?;
-    let mut request = args.folder.request(&client, LOOKED_AT_MAX).await?;
-    let mut found = total(&client, &request).await?;
+    let read = async |client: &Client, request| largest(client, request, &args).await;
+    let mut found = args.folder.merged(common, LOOKED_AT_MAX, read).await?;
+    found
+        .children
+        .sort_by_key(|child| std::cmp::Reverse(child.bytes));
+    found.children.truncate(args.limit.saturating_add(1));
+    print(&Printer::new(common, Format::Table), &found)
+}
+
+/// Returns the total of a prefix, followed by the largest folders below it.
+async fn largest(
+    client: &Client,
+    mut request: ChildrenRequest,
+    args: &DuArgs,
+) -> Result<Page, Failure> {
+    let mut found = total(client, &request).await?;
     request.revision = found.revision;
     let mut level = vec![request.prefix.clone()];
     for _ in 0..args.depth {
         let mut below = Vec::new();
         for prefix in level {
             let page = children(
-                &client,
+                client,
                 ChildrenRequest {
                     prefix,
                     ..request.clone()
@@ -152,7 +206,7 @@ pub async fn du(args: DuArgs, common: &Common) -> Result<(), Failure> {
         below.retain(|child| found.children.contains(child));
         level = below.into_iter().map(|child| child.key).collect();
     }
-    print(&Printer::new(common, Format::Table), &found)
+    Ok(found)
 }
 
 /// A page with the prefix itself as its only child.

@@ -17,6 +17,7 @@ use crate::failure::Failure;
 use crate::input::{Interval, KeyRange, parse_count};
 use crate::options::{Common, Format};
 use crate::output::{Printer, key_value};
+use crate::partitions::client_for;
 
 /// Before a stream that has broken is opened again.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -66,7 +67,10 @@ pub fn needing_leader<T>(message: T) -> tonic::Request<T> {
 
 pub async fn run(args: WatchArgs, common: &Common) -> Result<(), Failure> {
     let interval = args.range.interval()?;
-    let (printer, client) = (Printer::endless(common)?, Client::new(common)?);
+    let (printer, client) = (
+        Printer::endless(common)?,
+        client_for(common, &interval.key).await?,
+    );
     let mut left = args.count.unwrap_or(u64::MAX);
     let take = |event: Event| {
         if args.diff {
@@ -119,7 +123,15 @@ pub async fn follow(
             api::watch(channel).watch(needing_leader(requests)).await
         };
         let (mut stream, _channel) = client.open(&what, open).await?;
-        while let Ok(Some(response)) = stream.message().await {
+        loop {
+            let response = match stream.message().await {
+                Ok(Some(response)) => response,
+                Ok(None) => break,
+                Err(status) => {
+                    client.current().follow(&status)?;
+                    break;
+                }
+            };
             if let first @ 1.. = response.compact_revision {
                 return Err(Failure::refused(format!(
                     "{what}: the requested revision has been compacted. The history starts at \

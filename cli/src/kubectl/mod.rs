@@ -8,6 +8,7 @@ mod advice;
 mod cluster;
 mod console;
 mod health;
+mod keyspace;
 mod options;
 mod report;
 mod requests;
@@ -53,11 +54,12 @@ struct Plugin {
     options: Options,
 }
 
-const OPTIONS: [&str; 7] = [
+const OPTIONS: [&str; 8] = [
     "-n",
     "--namespace",
     "-k",
     "--kvcluster",
+    "--keyspace",
     "--context",
     "--kubeconfig",
     "--secret",
@@ -166,7 +168,8 @@ pub async fn run(words: &[OsString]) -> Result<ExitCode, Failure> {
         Ok(plugin) => plugin,
         Err(error) => return Ok(args::explain(&error)),
     };
-    let kubectl = Kubectl::new(options);
+    let is_client = matches!(verb, Verb::Client(_));
+    let kubectl = keyspace::select(Kubectl::new(options), is_client).await?;
     match verb {
         Verb::Client(words) => return client(kubectl, &words).await,
         Verb::Status(options) => return status::run(kubectl, options).await,
@@ -246,6 +249,8 @@ async fn client(kubectl: Kubectl, words: &[OsString]) -> Result<ExitCode, Failur
         let command = command
             .args(shell::flags(&tunnel.common))
             .args(words)
+            // The tunnel reaches only one partition.
+            .env(crate::partitions::ROUTING_VARIABLE, "off")
             .kill_on_drop(true);
         command
             .status()

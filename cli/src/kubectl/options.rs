@@ -10,6 +10,14 @@ pub struct Options {
     /// The KvCluster [default: the only one in the namespace].
     #[arg(long, short = 'k', global = true, value_name = "NAME")]
     pub kvcluster: Option<String>,
+    /// Select the cluster of a KvKeyspace's partition, and run client commands as that tenant.
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME[/PARTITION]",
+        conflicts_with_all = ["kvcluster", "secret"]
+    )]
+    pub keyspace: Option<String>,
     /// The kubeconfig context.
     #[arg(long, global = true)]
     pub context: Option<String>,

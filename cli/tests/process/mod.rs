@@ -17,6 +17,7 @@ mod interactive;
 mod kill;
 mod metrics;
 mod moving;
+mod partitions;
 mod pause;
 mod replace;
 mod returning;

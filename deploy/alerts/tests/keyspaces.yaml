@@ -49,3 +49,20 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="QuorateKeyspaceThrottled", keyspace="shop"}', value: 1}
+  - name: the quotas of two keyspaces exceed that of their cluster after one is raised
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_quota_backend_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1000x90'
+      - series: 'quorate_keyspace_quota_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", keyspace="shop"}'
+        values: '500x90'
+      - series: 'quorate_keyspace_quota_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", keyspace="blog"}'
+        values: '500x39 600x50'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 69m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 71m
+        exp_samples:
+          - {labels: '{alertname="QuorateKeyspacesOvercommitted", cluster="orders"}', value: 1}

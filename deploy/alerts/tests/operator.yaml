@@ -448,3 +448,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="QuorateMembersNotReady", cluster="orders"}', value: 1}
           - {labels: '{alertname="QuorateNotAvailable", cluster="orders"}', value: 1}
+  - name: one keyspace is never ready for changing reasons, and another is suspended
+    interval: 1m
+    input_series:
+      - series: 'quorate_operator_keyspace_status{namespace="data", keyspace="shop", reason="ClusterNotFound"}'
+        values: '1x9 stale'
+      - series: 'quorate_operator_keyspace_status{namespace="data", keyspace="shop", reason="Unreachable"}'
+        values: '_x10 1x20'
+      - series: 'quorate_operator_keyspace_status{namespace="data", keyspace="blog", reason="Suspended"}'
+        values: '1x30'
+    promql_expr_test:
+      - expr: sum by (keyspace) (ALERTS{alertname="QuorateKeyspaceNotReady", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: sum by (keyspace) (ALERTS{alertname="QuorateKeyspaceNotReady", alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{keyspace="shop"}', value: 1}

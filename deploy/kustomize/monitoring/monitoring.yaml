@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -481,6 +481,21 @@ spec:
         for: 10m
         labels:
           severity: warning
+      - alert: QuorateKeyspacesOvercommitted
+        annotations:
+          description: Tenants that stay within their quotas can fill the cluster, which
+            then rejects the writes of all of them.
+          runbook_url: docs/runbook.md#quoratekeyspacesovercommitted
+          summary: The keyspace quotas of {{ $labels.namespace }}/{{ $labels.cluster }}
+            add up to {{ $value | humanizePercentage }} of the cluster's quota.
+        expr: |
+          max by (namespace, cluster) (
+            sum without (keyspace) (quorate_keyspace_quota_bytes{job="quorate-member"})
+              / etcd_server_quota_backend_bytes{job="quorate-member"}
+          ) > 1
+        for: 30m
+        labels:
+          severity: warning
       - alert: QuorateKeyspaceThrottled
         annotations:
           description: More than a tenth of its requests are delayed or rejected. Reduce
@@ -593,6 +608,18 @@ spec:
         expr: |
           max by (namespace, cluster, reason) (quorate_operator_cluster_condition{type="Stalled", status="True"}) == 1
         for: 30m
+        labels:
+          severity: warning
+      - alert: QuorateKeyspaceNotReady
+        annotations:
+          description: Run `kubectl describe kvk {{ $labels.keyspace }} -n {{ $labels.namespace
+            }}` to see the cause and the remedy.
+          runbook_url: docs/runbook.md#quoratekeyspacenotready
+          summary: KvKeyspace {{ $labels.namespace }}/{{ $labels.keyspace }} has not been
+            ready for 15 minutes.
+        expr: |
+          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving"}) == 1
+        for: 15m
         labels:
           severity: warning
       - alert: QuorateUnseen

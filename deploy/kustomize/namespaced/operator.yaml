@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -35,13 +35,13 @@ metadata:
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters]
+    resources: [kvclusters, kvkeyspaces]
     verbs: [get, list, watch, patch]
   - apiGroups: [quorate.dev]
-    resources: [kvclusters/status]
+    resources: [kvclusters/status, kvkeyspaces/status]
     verbs: [get, update, patch]
   - apiGroups: [quorate.dev]
-    resources: [kvclusters/finalizers]
+    resources: [kvclusters/finalizers, kvkeyspaces/finalizers]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]

@@ -1,5 +1,5 @@
 # The NetworkPolicy for traffic to and from the operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

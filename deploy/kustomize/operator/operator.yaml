@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest d29037eb5ac38df2. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/component: operator
 ---
-# People with the built-in roles of a namespace may do with its KvClusters what the role says.
+# People with the built-in roles of a namespace may do with its clusters and keyspaces what the role says.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -38,7 +38,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters, kvclusters/status, kvclusters/scale]
+    resources: [kvclusters, kvclusters/status, kvclusters/scale, kvkeyspaces, kvkeyspaces/status]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -56,7 +56,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters, kvclusters/scale]
+    resources: [kvclusters, kvclusters/scale, kvkeyspaces]
     verbs: [create, update, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -73,7 +73,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters]
+    resources: [kvclusters, kvkeyspaces]
     verbs: [deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -89,13 +89,13 @@ metadata:
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
-    resources: [kvclusters]
+    resources: [kvclusters, kvkeyspaces]
     verbs: [get, list, watch, patch]
   - apiGroups: [quorate.dev]
-    resources: [kvclusters/status]
+    resources: [kvclusters/status, kvkeyspaces/status]
     verbs: [get, update, patch]
   - apiGroups: [quorate.dev]
-    resources: [kvclusters/finalizers]
+    resources: [kvclusters/finalizers, kvkeyspaces/finalizers]
     verbs: [update]
   - apiGroups: [apps]
     resources: [statefulsets]

@@ -1,9 +1,9 @@
 //! The list of scenarios, and which of them CI runs for a commit.
 
 use super::{
-    backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, install, leave, life, manifests,
-    manual, mishaps, namespace, nodes, objects, platforms, plugin, production, recover, release,
-    rewind, store, switch, tls, upgrade, users,
+    backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, hosted, install, keyspaces,
+    leave, life, manifests, manual, mishaps, namespace, nodes, objects, platforms, plugin,
+    production, recover, release, rewind, store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
 use anyhow::Result;
@@ -108,6 +108,18 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "the example with users grants the declared permissions and follows spec changes",
         needs: Needs::Operator,
         run: users::declared,
+    },
+    Scenario {
+        name: "keyspaces",
+        shows: "two tenants share a pool of two clusters, and are moved, suspended and adopted",
+        needs: Needs::Operator,
+        run: keyspaces::in_a_pool,
+    },
+    Scenario {
+        name: "hosted",
+        shows: "two API servers store in one pool, and one keeps its cache right during a move",
+        needs: Needs::Operator,
+        run: hosted::control_planes,
     },
     Scenario {
         name: "plugin",
@@ -285,7 +297,7 @@ const ALWAYS: &[&str] = &[
 /// Three of four commits add one of these groups.
 const SHORT_GROUPS: [&[&str]; 3] = [
     &["tls", "changes", "volumes"],
-    &["users", "plugin", "upgrade", "leave"],
+    &["users", "keyspaces", "plugin", "upgrade", "leave"],
     &["recover", "production", "kills", "retain", "ends"],
 ];
 
@@ -293,7 +305,7 @@ const SHORT_GROUPS: [&[&str]; 3] = [
 const LONG_GROUPS: [&[&str]; 9] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
-    &["hundred"],
+    &["hundred", "hosted"],
     &["fleet"],
     &["store"],
     &["nodes"],

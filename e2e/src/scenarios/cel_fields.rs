@@ -131,6 +131,18 @@ pub const CASES: &[Case] = &[
         r#"{"spec":{"tls":{"client":{"mode":"Disabled","extraNames":["a"]}}}}"#,
     ),
     new(
+        "spec",
+        "tls.client.authoritySecretName needs",
+        r#"{"spec":{"auth":{"enabled":true,"rootSecretName":"r"},"tls":{"client":{"authoritySecretName":"a"}}}}"#,
+        r#"{"spec":{"tls":{"client":{"authoritySecretName":"a"}}}}"#,
+    ),
+    new(
+        "spec",
+        "the format Kamaji contains",
+        r#"{"spec":{"auth":{"enabled":true,"rootSecretName":"r"},"tls":{"client":{"authoritySecretName":"a"}},"clientSecrets":[{"name":"c","format":"VCluster"}]}}"#,
+        r#"{"spec":{"auth":{"enabled":true,"rootSecretName":"r"},"tls":{"client":{"authoritySecretName":"a"}},"clientSecrets":[{"name":"c","format":"Kamaji"}]}}"#,
+    ),
+    new(
         "spec.tls.client.extraNames",
         "each entry must be an IP address",
         r#"{"spec":{"tls":{"client":{"extraNames":["*.example.com","192.0.2.1","2001:db8::1"]}}}}"#,

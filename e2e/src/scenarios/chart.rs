@@ -31,6 +31,7 @@ pub fn ensure_installed(kube: &Kube) -> Result<()> {
         "delete",
         "crd",
         manifests::CRD_NAME,
+        manifests::KEYSPACE_CRD_NAME,
         "--ignore-not-found",
         "--timeout=60s",
     ])?;
@@ -83,6 +84,7 @@ pub fn remove(kube: &Kube) -> Result<()> {
     let delete =
         |kind, name| kube.kubectl(&["delete", kind, name, "--ignore-not-found", "--timeout=90s"]);
     // The operator must still be running, because it removes the finalizers of the clusters.
+    delete("crd", manifests::KEYSPACE_CRD_NAME)?;
     delete("crd", manifests::CRD_NAME)?;
     helm(
         kube,

@@ -9,6 +9,7 @@ use quorate_support::wait;
 use std::time::Duration;
 
 pub const CRD_NAME: &str = "kvclusters.quorate.dev";
+pub const KEYSPACE_CRD_NAME: &str = "kvkeyspaces.quorate.dev";
 /// How long a pod may take to start or a volume to change.
 const SOON: Duration = Duration::from_secs(60);
 

@@ -225,8 +225,8 @@ fn leaf(issuer: &Issuer<'_, KeyPair>, until_year: i32) -> Result<(String, String
 
 #[derive(Clone)]
 pub(super) struct Files {
-    trusted: PathBuf,
-    identity: Option<(PathBuf, PathBuf)>,
+    pub trusted: PathBuf,
+    pub identity: Option<(PathBuf, PathBuf)>,
 }
 
 impl Files {
@@ -305,10 +305,12 @@ impl Client {
         command
             .args(args)
             .args(["--endpoints", &format!("https://{to}")])
-            // A name that each port's certificate has.
-            .args(["--tls-server-name", "localhost"])
             .arg("--cacert")
             .arg(&files.trusted);
+        if !args.iter().any(|it| it.starts_with("--tls-server-name")) {
+            // A name that each port's certificate has.
+            command.args(["--tls-server-name", "localhost"]);
+        }
         if let Some((certificate, key)) = &files.identity {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }

@@ -50,7 +50,7 @@ pub fn declared(kube: &Kube) -> Result<()> {
     cluster.clear()
 }
 
-fn set_password(cluster: &Cluster, secret: &str, password: &str) -> Result<()> {
+pub(super) fn set_password(cluster: &Cluster, secret: &str, password: &str) -> Result<()> {
     cluster.apply(&format!(
         "apiVersion: v1\nkind: Secret\nmetadata: {{name: {secret}}}\n\
          stringData: {{password: {password}}}\n"

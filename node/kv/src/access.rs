@@ -10,7 +10,7 @@ use super::auth::{AuthError, Credentials, Rights, TokenDigest};
 use super::command::Op;
 use super::error::Error;
 use super::interval_set::IntervalSet;
-use super::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, Serving};
+use super::keyspace::{Keyspace, KeyspaceError, KeyspaceOp};
 use super::leases::LeaseOp;
 use super::reader::Reader;
 use super::state::Shared;
@@ -67,6 +67,35 @@ impl<'a> Access<'a> {
             | Op::ClusterVersion(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,
+        }
+    }
+
+    /// Returns whether every key range of the request passes a test. The test is also told whether
+    /// the range may be written.
+    pub(super) fn all_ranges(self, test: &mut impl FnMut(&Interval, bool) -> bool) -> bool {
+        match self {
+            Self::Read(interval) => test(interval, false),
+            Self::Put(put) => test(&Interval::Key(put.key.clone()), true),
+            Self::Delete(delete) => test(&delete.interval, true),
+            Self::Txn(txn) => {
+                txn.compare.iter().all(|it| test(&it.interval, false))
+                    && txn.success.iter().chain(&txn.failure).all(|op| match op {
+                        TxnOp::Range(range) => test(&range.interval, false),
+                        TxnOp::Put(put) => Self::Put(put).all_ranges(test),
+                        TxnOp::DeleteRange(delete) => test(&delete.interval, true),
+                        TxnOp::Txn(nested) => Self::Txn(nested).all_ranges(test),
+                        TxnOp::Empty => true,
+                    })
+            }
+            Self::Anybody
+            | Self::AnyUser
+            | Self::Root
+            | Self::User(_)
+            | Self::Role(_)
+            | Self::Keyspace(_)
+            | Self::ReadLease(_)
+            | Self::WriteLease(_)
+            | Self::ReadAllLeases => true,
         }
     }
 }
@@ -167,33 +196,31 @@ pub(super) fn authorize(
     is_allowed.then_some(None).ok_or(AuthError::Denied.into())
 }
 
-fn authorize_confined(keyspace: &Keyspace, access: Access<'_>) -> Result<(), Error> {
-    if keyspace.settings.serving == Serving::Suspended {
-        return Err(KeyspaceError::Suspended.into());
-    }
+fn authorize_confined(keyspace: &Arc<Keyspace>, access: Access<'_>) -> Result<(), Error> {
+    keyspace.check_serving()?;
     let is_allowed = match access {
         Access::Anybody | Access::AnyUser => true,
         Access::Root | Access::User(_) | Access::Role(_) => false,
         Access::Keyspace(name) => name == &*keyspace.name,
-        Access::Read(interval) => keyspace.covers(interval),
-        Access::Put(put) => keyspace.strip(&put.key).is_some(),
-        Access::Delete(delete) => keyspace.covers(&delete.interval),
-        Access::Txn(txn) => is_confined(txn, keyspace),
+        Access::Read(_) | Access::Put(_) | Access::Delete(_) | Access::Txn(_) => {
+            access.all_ranges(&mut |range, _| keyspace.covers(range))
+        }
         // The leases of others do not exist for this caller, so using one fails later.
         Access::ReadLease(_) | Access::WriteLease(_) | Access::ReadAllLeases => true,
     };
-    is_allowed.then_some(()).ok_or(AuthError::Denied.into())
-}
-
-fn is_confined(txn: &Txn, keyspace: &Keyspace) -> bool {
-    txn.compare.iter().all(|it| keyspace.covers(&it.interval))
-        && txn.success.iter().chain(&txn.failure).all(|op| match op {
-            TxnOp::Range(range) => keyspace.covers(&range.interval),
-            TxnOp::Put(put) => keyspace.strip(&put.key).is_some(),
-            TxnOp::DeleteRange(delete) => keyspace.covers(&delete.interval),
-            TxnOp::Txn(nested) => is_confined(nested, keyspace),
-            TxnOp::Empty => true,
-        })
+    if !is_allowed {
+        return Err(AuthError::Denied.into());
+    }
+    let routing = &keyspace.routing;
+    if routing.owned.is_none() || access.all_ranges(&mut |range, _| routing.owns(range)) {
+        return Ok(());
+    }
+    let mut ranges = Vec::new();
+    access.all_ranges(&mut |range, _| {
+        ranges.push(range.clone());
+        true
+    });
+    Err(KeyspaceError::NotOwned(Arc::clone(keyspace), ranges).into())
 }
 
 struct Check<'a> {

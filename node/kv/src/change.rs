@@ -7,6 +7,7 @@
 use super::digest::Digest;
 use super::error::Fatal;
 use super::index::Version;
+use super::keyspace::Entry;
 use super::provenance::Made;
 use super::range::{self, Found};
 use super::state::{CHUNK_ENTRIES, Shared, State};
@@ -107,6 +108,36 @@ impl<'a> Change<'a> {
             value = if put.ignore_value { old_value } else { value };
             lease = if put.ignore_lease { old_lease } else { lease };
         }
+        Ok(self.write(&put.key, &value, lease, None))
+    }
+
+    /// Writes a key with the create revision and the version that it has in another cluster.
+    pub(super) fn import(&mut self, entry: &Entry) {
+        let origin = Some((entry.created.0, entry.version));
+        if entry.version > 0 {
+            self.write(&entry.key, &entry.value, entry.lease, origin);
+        } else {
+            let (interval, prev_kv) = (Interval::Key(entry.key.clone()), false);
+            self.delete(&DeleteRange { interval, prev_kv }, false);
+        }
+        if (self.sub as usize).is_multiple_of(CHUNK_ENTRIES) {
+            self.release();
+        }
+    }
+
+    /// Makes this change take at least the given revision. The revisions in between never exist.
+    pub(super) fn leap_to(&mut self, revision: i64) {
+        assert_eq!(self.sub, 0, "a change has one revision");
+        self.start = self.start.max(revision - 1);
+    }
+
+    fn write(
+        &mut self,
+        key: &Bytes,
+        value: &[u8],
+        lease: LeaseId,
+        origin: Option<(i64, i64)>,
+    ) -> Option<Version> {
         let (main, sub) = self.next_revision();
         let (log, digest, made) = (&mut *self.log, &mut *self.digest, self.made.to_bits());
         let state = self.lock.get_or_insert_with(|| self.shared.state.write());
@@ -116,15 +147,15 @@ impl<'a> Change<'a> {
             leases,
             ..
         } = &mut **state;
-        leases.attach(&put.key, lease);
-        let before = index.upsert(&put.key, |before| {
-            let (create, version) = match before {
+        leases.attach(key, lease);
+        let before = index.upsert(key, |before| {
+            let (create, version) = origin.unwrap_or(match before {
                 Some(before) if !before.is_deletion() => (before.create, before.version + 1),
                 Some(_) | None => (main, 1),
-            };
+            });
             let record = Record::Put {
-                key: &put.key,
-                value: &value,
+                key,
+                value,
                 create: create.cast_unsigned(),
                 mod_rev: revision(main, sub),
                 version: version.cast_unsigned(),
@@ -142,7 +173,7 @@ impl<'a> Change<'a> {
                 location,
             }
         });
-        Ok(before.filter(|version| !version.is_deletion()))
+        before.filter(|version| !version.is_deletion())
     }
 
     /// Deletes all keys of an interval; with what they were, if asked for.

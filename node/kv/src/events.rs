@@ -123,11 +123,17 @@ impl Cursor {
         self.revision = untouched.min(last.0).min(state.revision).max(self.revision);
     }
 
-    /// Moves to the next revision. Returns false if there is none yet.
-    pub fn advance(&mut self) -> bool {
-        let exists = self.revision < self.shared.state.read().revision;
-        self.revision += i64::from(exists);
-        exists
+    /// Moves to the next revision that has writes, but not beyond `last`. Returns false if there is
+    /// none yet. A move of a keyspace leaves a gap in the revisions.
+    pub fn advance(&mut self, last: Revision) -> bool {
+        let state = self.shared.state.read();
+        let last = last.0.min(state.revision);
+        if self.revision >= last {
+            return false;
+        }
+        let next = state.journal.since(self.revision + 1, 0).next();
+        self.revision = next.map_or(last, |written| written.main.min(last));
+        true
     }
 
     /// Visits the writes of the present revision. They are not collected, because one revision can

@@ -4,6 +4,7 @@
 //! decoded, and applying it returns either a result or the same error on every member.
 
 use super::command::{Command, MemberOp, Op};
+use super::keyspace::KeyspaceOp;
 use super::leases::LeaseOp;
 use super::quota::cost;
 use quorate_base::codec::DecodeError;
@@ -11,6 +12,8 @@ use std::sync::Arc;
 
 /// The most bytes of a command that changes a member's name or URLs. All members share one row.
 const PUBLISHED_BYTES_MAX: usize = 64 << 10;
+/// A step of a move may exceed the request limit by this, so that it can carry the largest value.
+const MOVE_EXTRA_BYTES: usize = 2048;
 
 /// Why a command is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,10 +47,15 @@ pub enum Inadmissible {
 /// bytes.
 pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, Inadmissible> {
     let bytes = command.len();
-    if bytes > bytes_max {
-        return Err(Inadmissible::TooLarge { bytes, bytes_max });
+    let too_large = Inadmissible::TooLarge { bytes, bytes_max };
+    if bytes > bytes_max.saturating_add(MOVE_EXTRA_BYTES) {
+        return Err(too_large);
     }
-    let op = Command::decode_shared(command)?.op;
+    let op = match Command::decode_shared(command).map(|it| it.op) {
+        Ok(op @ Op::Keyspace(KeyspaceOp::Move { .. })) => op,
+        _ if bytes > bytes_max => return Err(too_large),
+        other => other?,
+    };
     match &op {
         Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
         Op::RaiseFeatureLevel(_) | Op::ClusterVersion(_) => Err(Inadmissible::FeatureLevel),

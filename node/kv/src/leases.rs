@@ -121,6 +121,12 @@ impl Leases {
         self.by_owner.get(&owner).into_iter().flatten().copied()
     }
 
+    /// Like [`Leases::owned`], from an ID on.
+    pub(super) fn owned_from(&self, owner: u64, from: LeaseId) -> impl Iterator<Item = LeaseId> {
+        let ids = self.by_owner.get(&owner).into_iter();
+        ids.flat_map(move |ids| ids.range(from..)).copied()
+    }
+
     pub(super) fn count_owned(&self, owner: u64) -> u64 {
         self.by_owner.get(&owner).map_or(0, |ids| ids.len() as u64)
     }

@@ -4,7 +4,7 @@
 use super::alarms::{Alarm, AlarmKind};
 use super::command::Op;
 use super::error::Error;
-use super::keyspace::KeyspaceOp;
+use super::keyspace::{Entry, KeyspaceOp, MoveStep};
 use super::leases::LeaseOp;
 use super::types::{Put, Txn, TxnOp};
 use quorate_storage::revision_log::Sizes;
@@ -23,6 +23,10 @@ pub fn cost(op: &Op) -> u64 {
         Op::Put(put) => put_cost(put),
         Op::Txn(txn) => txn_cost(txn),
         Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES,
+        Op::Keyspace(KeyspaceOp::Move { step, .. }) => match &**step {
+            MoveStep::Import { page, .. } => page.entries.iter().map(Entry::bytes).sum(),
+            _ => 0,
+        },
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)
@@ -86,7 +90,7 @@ pub(super) fn check_alarms(alarms: &BTreeSet<Alarm>, op: &Op) -> Result<(), Erro
     }
 }
 
-const fn is_forbidden_when_corrupt(op: &Op) -> bool {
+fn is_forbidden_when_corrupt(op: &Op) -> bool {
     match op {
         Op::Put(_)
         | Op::DeleteRange(_)
@@ -94,6 +98,7 @@ const fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::Compact(_)
         | Op::Keyspace(KeyspaceOp::Remove { .. } | KeyspaceOp::Compact { .. })
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
+        Op::Keyspace(KeyspaceOp::Move { step, .. }) => **step != MoveStep::Thaw,
         // The leader proposes no checkpoint during the alarm. One that was under way is applied.
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
         | Op::Noop

@@ -7,6 +7,7 @@
 mod keys;
 mod keyspaces;
 mod leases;
+mod moves;
 
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
@@ -343,6 +344,7 @@ impl Store {
         };
         let keyspace = keyspace.as_deref();
         check_alarms(&self.shared.state.read().alarms, &command.op)?;
+        self.check_not_moving(&command.op).map_err(Error::from)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
             Op::Alarm { alarm, raised } => {

@@ -23,7 +23,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 /// Threads for answers that are long to make (large lists, hashes), per serving thread.
 pub(crate) const LONG_ANSWER_THREADS_MAX: usize = 4;
@@ -135,6 +135,8 @@ pub struct Service {
     pub(super) snapshots: Arc<Semaphore>,
     pub(super) hub: Mutex<Hub>,
     pub(super) tenants: Tenants,
+    /// Whether the thread of `keyspace/departures.rs` runs.
+    pub(super) follows_departures: AtomicBool,
     pub(super) timers: Timers,
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// It has caught up since its start, or has waited long enough for that.
@@ -167,6 +169,7 @@ impl Service {
             compared: Mutex::default(),
             hub: Mutex::default(),
             tenants: Mutex::default(),
+            follows_departures: AtomicBool::new(false),
             briefing: Mutex::default(),
             is_awake: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
@@ -205,6 +208,7 @@ impl Service {
             token: None,
             long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
             tenant: Arc::default(),
+            dismissal: Arc::default(),
             is_metered: true,
         }
     }
@@ -308,6 +312,8 @@ pub struct Client {
     pub(super) long_answers: Arc<Semaphore>,
     /// Set by the first request that is confined to a keyspace.
     pub(super) tenant: Arc<OnceLock<Arc<Tenant>>>,
+    /// Notified when that keyspace has left this cluster.
+    pub(super) dismissal: Arc<Notify>,
     /// False for the internal steps of a request that has already passed the rate limit.
     pub(super) is_metered: bool,
 }

@@ -57,13 +57,21 @@ impl Call<'_> {
         Ok(self.change(MemberChange::Promote { id, expected }).await?)
     }
 
-    /// The members by ID: as a quorum has them, or as this member has them.
+    /// The members by ID: as a quorum has them, or as this member has them. A tenant is shown the
+    /// endpoints of its partition as their URLs, because those stay valid after a move.
     pub async fn member_list(self, linearizable: bool) -> Result<Arc<MemberStatus>, Status> {
-        let _room = self.enter(Request::MemberList).await?;
+        let entered = self.enter(Request::MemberList).await?;
         let handle = &self.client.service.handle;
         if linearizable {
             handle.read_barrier().await?;
         }
-        Ok(handle.status())
+        let mut status = handle.status();
+        if let Some(endpoints) = entered.scope.endpoints() {
+            let members = Arc::make_mut(&mut Arc::make_mut(&mut status).members);
+            members
+                .iter_mut()
+                .for_each(|it| it.client_urls.clone_from(endpoints));
+        }
+        Ok(status)
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Must not know: how a response is transported.
 
+use super::keyspace::{departure, rejection};
 use quorate_kv as kv;
 use quorate_kv::auth::AuthError;
 use quorate_kv::keyspace::KeyspaceError;
@@ -205,7 +206,19 @@ pub const KEYSPACE_SUSPENDED: Status = Status::fixed(
     "quorate: this keyspace is suspended; ask the cluster's administrator to resume it",
 );
 
-/// Ends a watch stream whose client has joined or left a keyspace.
+/// The pause of a move. The request had no effect.
+pub const KEYSPACE_MOVING: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this keyspace is moving to another cluster; try again",
+);
+
+/// The key is passing to another partition. The request had no effect.
+pub const KEYSPACE_REROUTING: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this keyspace is changing the partition of this key; try again",
+);
+
+/// Ends a watch stream whose client has joined or left a keyspace, or whose partition has changed.
 pub const KEYSPACE_CHANGED: Status = Status::fixed(
     Code::Unavailable,
     "quorate: the keyspace of this client has changed; start the watch again",
@@ -251,7 +264,11 @@ impl From<&KeyspaceError> for Status {
     fn from(error: &KeyspaceError) -> Self {
         let code = match error {
             KeyspaceError::Suspended => return KEYSPACE_SUSPENDED,
-            KeyspaceError::InvalidName
+            KeyspaceError::Moving => return KEYSPACE_MOVING,
+            KeyspaceError::Moved(to) => return departure(to),
+            KeyspaceError::NotOwned(keyspace, ranges) => return rejection(keyspace, ranges),
+            KeyspaceError::InvalidStep
+            | KeyspaceError::InvalidName
             | KeyspaceError::InvalidClients
             | KeyspaceError::RootClient => Code::InvalidArgument,
             KeyspaceError::Exists(_) => Code::AlreadyExists,
@@ -259,6 +276,11 @@ impl From<&KeyspaceError> for Status {
             KeyspaceError::Changed(_) => Code::Aborted,
             KeyspaceError::ClientTaken { .. }
             | KeyspaceError::TooMany
+            | KeyspaceError::HoldsKeys(_)
+            | KeyspaceError::RoutesNotPrepared
+            | KeyspaceError::InMove(_)
+            | KeyspaceError::LeaseTaken(_)
+            | KeyspaceError::ForeignLease(_)
             | KeyspaceError::PrefixInUse(_)
             | KeyspaceError::NotEmpty(_)
             | KeyspaceError::AuthDisabled

@@ -155,7 +155,12 @@ async fn write_put(
 ) -> Result<(Revision, PutResult), Status> {
     let service = &client.service;
     count_put(service, &put);
-    let _pending = scope.admit_write(service, quota::put_cost(&put)).await?;
+    let admitted = scope.admit_write(service, quota::put_cost(&put)).await;
+    if admitted.is_err() {
+        // A full partition must not hide that the key belongs to another one.
+        scope.check_owned(&Interval::Key(put.key.clone()))?;
+    }
+    let _pending = admitted?;
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
@@ -368,7 +373,7 @@ impl Service {
         shortage
     }
 
-    fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
+    pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
         let volume = self.handle.volume();
         if cost_bytes > 0 && volume.is_short() {
             let space = volume.space();

@@ -66,6 +66,7 @@ pub(super) enum Request<'a> {
     AuthListing,
     /// Changing users and roles, switching auth on and off.
     AuthManagement,
+    Routes,
     KeyspaceListing,
     KeyspaceManagement,
 }
@@ -97,6 +98,7 @@ impl<'a> Request<'a> {
             | Self::Children
             | Self::Browse
             | Self::MemberList
+            | Self::Routes
             | Self::Status
             | Self::Overview
             | Self::Alarms => Access::AnyUser,
@@ -131,6 +133,7 @@ impl<'a> Request<'a> {
             | Self::TimeToLive { .. }
             | Self::Leases
             | Self::MemberList
+            | Self::Routes
             | Self::Status
             | Self::Alarms
             | Self::Authenticate
@@ -178,6 +181,7 @@ impl<'a> Request<'a> {
             | Self::TimeToLive { .. }
             | Self::Leases
             | Self::MemberList
+            | Self::Routes
             | Self::Status
             | Self::Alarms
             | Self::Authenticate
@@ -292,10 +296,18 @@ impl Client {
             _ => {
                 // Without a quorum, what is known here decides.
                 let _ = self.service.handle.read_barrier().await;
-                check().unwrap_or(Err(errors::STATE_NOT_OPEN))?
+                let checked = check().unwrap_or(Err(errors::STATE_NOT_OPEN));
+                checked.inspect_err(|_| self.join_keyspace())?
             }
         };
         Ok(self.scope(keyspace))
+    }
+
+    /// Counts a rejected connection as its keyspace's, so that it is closed if that has moved.
+    fn join_keyspace(&self) {
+        if let Some(reader) = self.service.handle.reader() {
+            self.scope(reader.keyspace_of(self.credentials.as_ref()));
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod isolation;
 mod limits;
+mod routes;
 
 use crate::auth::post;
 use crate::lone::{Lone, until};
@@ -87,4 +88,39 @@ impl Pool {
         );
         answer["message"].as_str().unwrap_or_default().to_owned()
     }
+}
+
+#[tokio::test]
+async fn the_admin_port_manages_keyspaces_without_a_user() {
+    use quorate_api::keyspace::v1 as pb;
+    let pool = Pool::new().await;
+    let url = format!("http://{}", pool.lone.node.admin_addr().unwrap());
+    let channel = tonic::transport::Endpoint::from_shared(url).unwrap();
+    let mut admin = quorate_api::client::admin(channel.connect_lazy());
+    assert_eq!(pool.put(&pool.shop, "a", "b"), "");
+    let name = "shop".to_owned();
+    let listed = admin.list_keyspaces(pb::ListRequest { name: name.clone() });
+    let [shop] = &listed.await.unwrap().into_inner().keyspaces[..] else {
+        panic!("one keyspace has this name");
+    };
+    assert_eq!(shop.keys, 1);
+
+    let without_clients = pb::SetRequest {
+        name: name.clone(),
+        generation: shop.generation,
+        settings: None,
+        routes: None,
+    };
+    let saved = admin.set_keyspace(without_clients.clone()).await.unwrap();
+    assert!(pool.put(&pool.shop, "a", "c").contains("permission denied"));
+    let repeated = admin.set_keyspace(without_clients).await.unwrap_err();
+    assert_eq!(repeated.code(), tonic::Code::Aborted);
+
+    let removal = pb::RemoveRequest {
+        name,
+        generation: saved.into_inner().generation,
+        delete_keys: true,
+    };
+    admin.remove_keyspace(removal).await.unwrap();
+    assert!(pool.keyspace("shop").is_null());
 }

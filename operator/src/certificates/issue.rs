@@ -131,9 +131,33 @@ impl Authority {
         now_s: i64,
         life_s: i64,
     ) -> Result<Issued, IssueError> {
+        let subject = (
+            names.common_name(holder),
+            names.alternatives_with(holder, extra),
+        );
+        self.sign(subject, holder, now_s, life_s)
+    }
+
+    /// Signs a client certificate with this common name.
+    pub(crate) fn issue_client(
+        &self,
+        common_name: String,
+        now_s: i64,
+        life_s: i64,
+    ) -> Result<Issued, IssueError> {
+        self.sign((common_name, Vec::new()), Holder::Client, now_s, life_s)
+    }
+
+    fn sign(
+        &self,
+        (common_name, alternatives): (String, Vec<String>),
+        holder: Holder,
+        now_s: i64,
+        life_s: i64,
+    ) -> Result<Issued, IssueError> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(names.alternatives_with(holder, extra))?;
-        params.distinguished_name = named(names.common_name(holder));
+        let mut params = CertificateParams::new(alternatives)?;
+        params.distinguished_name = named(common_name);
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = match holder {

@@ -13,6 +13,7 @@
 
 mod issue;
 mod names;
+mod pool;
 mod request;
 mod rotation;
 mod sec1;
@@ -20,6 +21,7 @@ mod view;
 
 pub use issue::{Authority, IssueError, Issued};
 pub use names::{ClusterNames, Holder, Use};
+pub use pool::{Authorities, common_signer};
 pub use request::Asked;
 pub use rotation::*;
 pub use sec1::sec1_pem;

@@ -93,6 +93,11 @@ pub struct ClientTls {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(max = 253)))]
     pub extra_names: Vec<String>,
+    /// Name of a Secret with a client CA that several clusters share, which a KvKeyspace requires.
+    /// The operator creates and rotates it. Needs mode `OperatorManaged` and `spec.auth.enabled`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 45), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub authority_secret_name: Option<String>,
 }
 
 impl Default for ClientTls {
@@ -106,6 +111,7 @@ impl Default for ClientTls {
             client_auth: ClientAuth::Required,
             plaintext: Plaintext::Refused,
             extra_names: Vec::new(),
+            authority_secret_name: None,
         }
     }
 }

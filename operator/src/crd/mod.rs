@@ -1,4 +1,4 @@
-//! The `KvCluster` resource: the types of its `spec` and `status`, and their schema.
+//! The `KvCluster` and `KvKeyspace` resources: their types and their schemas.
 //!
 //! This module makes no decisions. `validate` converts the spec into `Desired`, and `status` builds
 //! the status. The types accept unknown fields when they are decoded, so that an object with a
@@ -12,6 +12,7 @@ mod auth;
 mod backup;
 pub mod backup_rules;
 mod backup_status;
+mod keyspace;
 mod operation;
 mod reserved;
 mod rules;
@@ -24,6 +25,7 @@ pub use access::*;
 pub use auth::*;
 pub use backup::*;
 pub use backup_status::*;
+pub use keyspace::*;
 pub use rules::{HOST_NAME, OWN_FOLDERS, TLS_OFF, TLS_ON};
 pub use schema::*;
 pub use spec::*;

@@ -13,7 +13,11 @@ pub(super) struct CelRule {
     pub message: &'static str,
 }
 
-const fn rule(path: &'static [&'static str], rule: &'static str, message: &'static str) -> CelRule {
+pub(super) const fn rule(
+    path: &'static [&'static str],
+    rule: &'static str,
+    message: &'static str,
+) -> CelRule {
     CelRule {
         path,
         rule,
@@ -215,6 +219,16 @@ pub(super) const RULES: &[CelRule] = &[
         &["spec", "tls", "client", "extraNames"],
         "self.all(n, isIP(n) || n.matches('^([*][.])?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?[.])*[a-z]([-a-z0-9]{0,61}[a-z0-9])?$'))",
         "each entry must be an IP address or a lower-case DNS name, without a scheme or a port",
+    ),
+    rule(
+        &["spec"],
+        "!has(self.tls.client.authoritySecretName) || (self.tls.client.mode == 'OperatorManaged' && self.tls.client.clientAuth != 'None' && has(self.auth) && self.auth.enabled)",
+        "tls.client.authoritySecretName needs mode OperatorManaged, a clientAuth other than None, and auth.enabled",
+    ),
+    rule(
+        &["spec"],
+        "!has(self.tls.client.authoritySecretName) || !has(self.clientSecrets) || self.clientSecrets.all(s, s.format != 'Kamaji')",
+        "the format Kamaji contains the key of the CA, so it cannot be used with tls.client.authoritySecretName",
     ),
     rule(
         &["spec", "service"],

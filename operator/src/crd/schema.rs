@@ -1,4 +1,4 @@
-//! Builds the CustomResourceDefinition from the derived schema, the CEL rules and the merge keys.
+//! Builds the CustomResourceDefinitions from the derived schemas, CEL rules and merge keys.
 //!
 //! Every list, map and string gets a maximum size, because the API server otherwise rejects the
 //! rules as too costly. Descriptions of embedded Kubernetes types are removed, because the CRD
@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
+use super::keyspace::{KEYSPACE_LIST_MAPS, KEYSPACE_RULES, KvKeyspace};
 use super::rules::{LIST_MAPS, RULES};
 use super::spec::KvCluster;
 use super::{backup_rules, reserved};
@@ -70,18 +71,35 @@ pub fn crd() -> Result<Value, serde_json::Error> {
             container["required"] = json!(["image", "name"]);
             container["properties"]["name"]["pattern"] = json!(DNS_LABEL);
         }
-        // Without this default, kstatus reports a new object as ready until the operator writes its
-        // status.
-        schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
-        for (path, key) in LIST_MAPS {
-            if let Some(node) = descend(schema, path) {
-                node.insert("x-kubernetes-list-type".to_owned(), json!("map"));
-                node.insert("x-kubernetes-list-map-keys".to_owned(), json!([key]));
-            }
-        }
-        bound(schema);
+        complete(schema, LIST_MAPS);
     }
     Ok(crd)
+}
+
+/// The CustomResourceDefinition of `KvKeyspace`, as JSON.
+fn keyspace_crd() -> Result<Value, serde_json::Error> {
+    let mut crd = serde_json::to_value(KvKeyspace::crd())?;
+    if let Some(schema) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
+        for rule in KEYSPACE_RULES {
+            add_rule(schema, rule.path, rule.rule, rule.message);
+        }
+        complete(schema, KEYSPACE_LIST_MAPS);
+    }
+    Ok(crd)
+}
+
+/// Adds the default status, the merge keys and the maximum sizes.
+fn complete(schema: &mut Value, list_maps: &[(&[&str], &str)]) {
+    // Without this default, kstatus reports a new object as ready until the operator writes its
+    // status.
+    schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
+    for (path, key) in list_maps {
+        if let Some(node) = descend(schema, path) {
+            node.insert("x-kubernetes-list-type".to_owned(), json!("map"));
+            node.insert("x-kubernetes-list-map-keys".to_owned(), json!([key]));
+        }
+    }
+    bound(schema);
 }
 
 fn add_rule(schema: &mut Value, path: &[&str], rule: &str, message: &str) {
@@ -106,11 +124,20 @@ pub fn schema() -> Result<Value, serde_json::Error> {
     Ok(schema.map_or(Value::Null, Value::take))
 }
 
-/// The CustomResourceDefinition as YAML, as it is committed in `deploy/crds.yaml`.
+/// The schema of `KvKeyspace`.
+pub fn keyspace_schema() -> Result<Value, serde_json::Error> {
+    let mut crd = keyspace_crd()?;
+    let schema = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema");
+    Ok(schema.map_or(Value::Null, Value::take))
+}
+
+/// The CustomResourceDefinitions as YAML, as they are committed in `deploy/crds.yaml`.
 pub fn crd_yaml() -> Result<String, Box<dyn std::error::Error>> {
-    let yaml = serde_saphyr::to_string(&crd()?)?;
+    let cluster = serde_saphyr::to_string(&crd()?)?;
+    let keyspace = serde_saphyr::to_string(&keyspace_crd()?)?;
     Ok(format!(
-        "# Generated from operator/src/crd by `cargo xtask fix`. Do not edit.\n{yaml}"
+        "# Generated from operator/src/crd by `cargo xtask fix`. Do not edit.\n\
+         {cluster}---\n{keyspace}"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! Parses a manifest into a `KvCluster`, or into an error with the file, line, column and field.
+//! Parses a manifest into its resources, or into an error with the file, line, column and field.
 //!
 //! Pure, and safe on arbitrary text. The manifest is checked against the resource's own schema, so
 //! the same manifests are valid locally and on Kubernetes.
@@ -14,9 +14,11 @@ use std::fmt;
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::text::excerpt;
 use quorate_api::yaml;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use serde_saphyr::Location;
 
-use crate::crd::{API_VERSION, KIND, KvCluster, schema};
+use crate::crd::{API_VERSION, KIND, KvCluster, KvKeyspace, keyspace_schema, schema};
 use crate::desired::Desired;
 use crate::manifest::check::check;
 use crate::manifest::tree::{Node, Tree};
@@ -100,34 +102,104 @@ pub fn validated(file: &str, text: &str, settings: SettingsCheck) -> Result<Desi
 
 /// Reads the one `KvCluster` of a manifest. `file` is only named in errors.
 pub fn parse(file: &str, text: &str) -> Result<KvCluster, ManifestError> {
+    parse_named(file, text, None)
+}
+
+/// Like [`parse`]. With a name, the manifest's other clusters are ignored.
+pub fn parse_named(file: &str, text: &str, name: Option<&str>) -> Result<KvCluster, ManifestError> {
+    let mut documents = read_documents(file, text)?;
+    documents.retain(|it| !is_kind(it, KIND) || name.is_none() || name_of(it) == name);
+    let document = only_cluster(file, documents).map_err(|it| with_hint(text, it))?;
+    decode(file, text, document, schema())
+}
+
+/// Returns the names of the `KvCluster`s of a manifest, in order and without repetitions.
+pub fn cluster_names(file: &str, text: &str) -> Result<Vec<String>, ManifestError> {
+    let mut names = Vec::new();
+    for document in read_documents(file, text)?
+        .iter()
+        .filter(|it| is_kind(it, KIND))
+    {
+        let Some(name) = name_of(document) else {
+            let problem = "is missing; give the cluster a name";
+            return Err(ManifestError::at(
+                file,
+                document.location,
+                "metadata.name",
+                problem,
+            ));
+        };
+        if !names.iter().any(|it| it == name) {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
+}
+
+/// Reads the `KvKeyspace`s of a manifest.
+pub fn keyspaces(file: &str, text: &str) -> Result<Vec<KvKeyspace>, ManifestError> {
+    let (mut all, mut names) = (Vec::new(), BTreeSet::new());
+    for document in read_documents(file, text)?
+        .into_iter()
+        .filter(|it| is_kind(it, "KvKeyspace"))
+    {
+        let at =
+            |path, problem: &str| Err(ManifestError::at(file, document.location, path, problem));
+        if document.field("apiVersion").and_then(Tree::text) != Some(API_VERSION) {
+            return at("apiVersion", &format!("must be `{API_VERSION}`"));
+        }
+        if !name_of(&document).is_some_and(|it| names.insert(it.to_owned())) {
+            return at("metadata.name", "each KvKeyspace needs a name of its own");
+        }
+        all.push(decode(file, text, document, keyspace_schema())?);
+    }
+    Ok(all)
+}
+
+fn is_kind(document: &Tree, kind: &str) -> bool {
+    document.field("kind").and_then(Tree::text) == Some(kind)
+}
+
+fn name_of(document: &Tree) -> Option<&str> {
+    document.field("metadata")?.field("name")?.text()
+}
+
+fn read_documents(file: &str, text: &str) -> Result<Vec<Tree>, ManifestError> {
     let bytes = text.len();
     if bytes > MANIFEST_BYTES_MAX {
         let problem =
             format!("has {bytes} bytes; a manifest can have at most {MANIFEST_BYTES_MAX}");
         return Err(ManifestError::whole(file, problem));
     }
-    let documents = documents(text).map_err(|error| {
+    documents(text).map_err(|error| {
         let problem = yaml::explain(&error, text);
         match error.location() {
             Some(location) => ManifestError::at(file, location, "", problem),
             None => ManifestError::whole(file, problem),
         }
-    })?;
-    let with_hint = |mut error: ManifestError| {
-        if let Some(hint) = yaml::hint(text, error.line) {
-            error.problem = format!("{}. Note that {hint}", error.problem);
-        }
-        error
-    };
-    let document = only_cluster(file, documents).map_err(with_hint)?;
-    let schema = schema().map_err(|error| ManifestError::whole(file, error.to_string()))?;
+    })
+}
+
+fn with_hint(text: &str, mut error: ManifestError) -> ManifestError {
+    if let Some(hint) = yaml::hint(text, error.line) {
+        error.problem = format!("{}. Note that {hint}", error.problem);
+    }
+    error
+}
+
+/// Checks a document against the schema of its kind, and converts it.
+fn decode<T: DeserializeOwned>(
+    file: &str,
+    text: &str,
+    document: Tree,
+    schema: Result<Value, serde_json::Error>,
+) -> Result<T, ManifestError> {
+    let schema = schema.map_err(|error| ManifestError::whole(file, error.to_string()))?;
     check(&document, &schema).map_err(|wrong| {
-        with_hint(ManifestError::at(
-            file,
-            wrong.location,
-            &wrong.path,
-            wrong.problem,
-        ))
+        with_hint(
+            text,
+            ManifestError::at(file, wrong.location, &wrong.path, wrong.problem),
+        )
     })?;
     let location = document.location;
     serde_json::from_value(document.into_json())

@@ -8,6 +8,9 @@ use super::{Decision, Facts, Note, Reason, Step, Verdict, note};
 use crate::desired::VolumePolicy;
 use crate::observed::{LifeState, Seen};
 
+/// The most keyspaces that a condition names.
+const KEYSPACES_SHOWN: usize = 10;
+
 pub(super) fn decide(facts: &Facts, _: &mut Vec<Verdict>) -> Decision {
     if !facts.observed.object.deleting {
         return Decision::Pass;
@@ -29,6 +32,7 @@ fn next(facts: &Facts) -> Result<Step, Note> {
             "The KvCluster is being deleted, and its members keep running.".to_owned(),
         ));
     }
+    check_keyspaces(&object.keyspaces).map_err(waiting)?;
     let slots = match &facts.observed.slots {
         Seen::Known(slots) => slots,
         Seen::Unknown(why) => return Err(waiting(format!("The pods could not be read: {why}."))),
@@ -89,4 +93,18 @@ fn next(facts: &Facts) -> Result<Step, Note> {
     Err(waiting(
         "Only the KvCluster object remains to be deleted.".to_owned(),
     ))
+}
+
+/// The members keep running until no KvKeyspace uses them.
+fn check_keyspaces(keyspaces: &Seen<Vec<String>>) -> Result<(), String> {
+    match keyspaces {
+        Seen::Known(names) if names.is_empty() => Ok(()),
+        Seen::Known(names) => Err(format!(
+            "The members keep running until every KvKeyspace that uses this cluster is deleted. \
+             {} remain, such as: {}.",
+            names.len(),
+            names[..names.len().min(KEYSPACES_SHOWN)].join(", ")
+        )),
+        Seen::Unknown(why) => Err(format!("The keyspaces could not be read: {why}.")),
+    }
 }

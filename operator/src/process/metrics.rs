@@ -1,6 +1,6 @@
 //! Prometheus metrics about the operator, and about each cluster as its status reports it.
 //!
-//! Label values are closed sets, except for cluster names. A cluster's series are deleted with it.
+//! Label values are closed sets, except for names. The series of a resource are deleted with it.
 //!
 //! Must not know: what scrapes them.
 
@@ -37,6 +37,9 @@ pub struct Metrics {
     leader_changes: IntCounterVec,
     /// What a cluster was last shown with, so that it can be taken back.
     shown: BTreeMap<Key, Shown>,
+    keyspace_status: GaugeVec,
+    /// The reason that each keyspace has a series for.
+    keyspaces: BTreeMap<Key, &'static str>,
 }
 
 #[derive(Default)]
@@ -99,6 +102,11 @@ const LEADER_CHANGES: Family = (
     "cluster_leader_changes_total",
     &["namespace", "cluster"],
     "Leader changes that the operator has observed in a cluster.",
+);
+const KEYSPACE_STATUS: Family = (
+    "keyspace_status",
+    &["namespace", "keyspace", "reason"],
+    "1 for the current reason of the condition Ready of each KvKeyspace.",
 );
 /// Families that every cluster has exactly one series of; the label is its name.
 const PLAIN: [Family; 5] = [
@@ -201,7 +209,11 @@ impl Metrics {
             registry.register(Box::new(gauges.clone()))?;
             clusters.insert(family.0, gauges);
         }
+        let keyspace_status = GaugeVec::new(opts(&KEYSPACE_STATUS), KEYSPACE_STATUS.1)?;
+        registry.register(Box::new(keyspace_status.clone()))?;
         Ok(Metrics {
+            keyspace_status,
+            keyspaces: BTreeMap::new(),
             reconciles: counter(&registry, &RECONCILES)?,
             errors: counter(&registry, &ERRORS)?,
             duration,
@@ -231,11 +243,28 @@ impl Metrics {
     /// What was decided, and whether its step succeeded.
     pub fn plan(&self, plan: &Plan, failed: bool) {
         if let Some(step) = &plan.step {
-            let result = if failed { "failed" } else { "done" };
-            self.steps.with_label_values(&[step.name(), result]).inc();
+            self.step(step.name(), failed);
         }
         for note in plan.notes.iter().filter(|note| note.reason.is_refusal()) {
             self.refusals.with_label_values(&[note.reason.name()]).inc();
+        }
+    }
+
+    pub fn step(&self, name: &str, failed: bool) {
+        let result = if failed { "failed" } else { "done" };
+        self.steps.with_label_values(&[name, result]).inc();
+    }
+
+    /// Shows the reason of a keyspace's condition `Ready`, or with `None` removes its series.
+    pub fn keyspace(&mut self, key: &Key, reason: Option<&'static str>) {
+        let labels = |reason| [key.namespace.as_str(), key.name.as_str(), reason];
+        if let Some(before) = self.keyspaces.remove(key) {
+            let _ = self.keyspace_status.remove_label_values(&labels(before));
+        }
+        if let Some(reason) = reason {
+            let series = self.keyspace_status.with_label_values(&labels(reason));
+            series.set(1.0);
+            self.keyspaces.insert(key.clone(), reason);
         }
     }
 
@@ -413,7 +442,7 @@ mod tests {
             &WATCH_ERRORS,
             &LEADER_CHANGES,
         ];
-        let gauges = [&QUEUE_DEPTH, &QUEUE_RUNNING, &LEADER];
+        let gauges = [&QUEUE_DEPTH, &QUEUE_RUNNING, &LEADER, &KEYSPACE_STATUS];
         let kinds = counters.into_iter().map(|family| ("counter", family));
         let kinds = kinds.chain(gauges.map(|family| ("gauge", family)));
         let kinds = kinds.chain([("histogram", &DURATION)]);

@@ -14,6 +14,7 @@
 
 mod calls;
 mod http;
+mod keyspaces;
 mod lease;
 mod metrics;
 mod queue;
@@ -176,6 +177,7 @@ async fn work(
     };
     let (mut stop, mut lost) = (pin!(stop), pin!(lost));
     let mut signs = watch::signs(&client, &settings.namespaces, settings.selector.as_deref());
+    let mut keyspaces = Box::pin(keyspaces::work(&tools, settings));
     let mut queue = Queue::new(settings.concurrency);
     let mut idle: BTreeMap<Key, Worker> = BTreeMap::new();
     let mut passes = FuturesUnordered::new();
@@ -207,6 +209,7 @@ async fn work(
                 }
             }
             Some(sign) = signs.next() => take_in(sign, &mut queue, &mut idle, settings, board),
+            never = &mut keyspaces => match never {},
             () = sleep_until(wake) => {}
         }
     }
@@ -230,7 +233,7 @@ fn take_in(
 ) {
     let now = Instant::now();
     match sign {
-        Sign::Cluster(key) => queue.touch(key, now),
+        Sign::Changed(key) => queue.touch(key, now),
         // What belongs to a cluster that is not ours wakes nobody.
         Sign::Part(key) if queue.contains(&key) => queue.touch(key, now),
         Sign::Part(_) => {}

@@ -98,6 +98,15 @@ impl Queue {
         }
     }
 
+    /// Touches every entry in a namespace.
+    pub fn touch_namespace(&mut self, namespace: &str, now: Instant) {
+        let keys = self.entries.keys();
+        let inside = keys.filter(|key| key.namespace == namespace && self.contains(key));
+        for key in Vec::from_iter(inside.cloned()) {
+            self.touch(key, now);
+        }
+    }
+
     pub fn contains(&self, key: &Key) -> bool {
         self.entries.get(key).is_some_and(|entry| !entry.dropped)
     }

@@ -1,4 +1,4 @@
-//! Watches on KvClusters, StatefulSets, pods and PVCs, which trigger passes.
+//! Watches on our resources and their objects, which trigger passes.
 //!
 //! The content of a watch event is never used for a decision (H50). Only metadata is requested, so
 //! an object that cannot be decoded blocks no other (H53).
@@ -9,21 +9,21 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{BoxStream, SelectAll, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::core::PartialObjectMeta;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use kube::core::{ObjectMeta, PartialObjectMeta};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
 use super::queue::Key;
-use crate::crd::KvCluster;
+use crate::crd::{KvCluster, KvKeyspace};
 use crate::platform::kubernetes::LABEL_CLUSTER;
 
 #[derive(Debug)]
 pub enum Sign {
-    /// A cluster is there, or has changed.
-    Cluster(Key),
+    /// A resource exists, or has changed.
+    Changed(Key),
     /// Something of a cluster has changed.
     Part(Key),
     /// A cluster is gone, or is not selected any more.
@@ -40,25 +40,32 @@ pub type Signs = SelectAll<BoxStream<'static, Sign>>;
 /// The watches. `selector` limits the clusters; what belongs to others is for the caller to ignore.
 pub fn signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> Signs {
     let mut signs = SelectAll::new();
-    let scopes: Vec<Option<&str>> = match namespaces.is_empty() {
-        true => vec![None],
-        false => namespaces.iter().map(|name| Some(name.as_str())).collect(),
-    };
-    for scope in scopes {
-        let mut config = watcher::Config::default();
-        if let Some(selector) = selector {
-            config = config.labels(selector);
-        }
-        signs.push(clusters(scoped(client, scope), config));
-        let ours = || watcher::Config::default().labels(LABEL_CLUSTER);
-        signs.push(parts::<StatefulSet>(scoped(client, scope), ours()));
-        signs.push(parts::<Pod>(scoped(client, scope), ours()));
-        signs.push(parts::<PersistentVolumeClaim>(
-            scoped(client, scope),
-            ours(),
-        ));
+    for scope in scopes(namespaces) {
+        signs.push(resources::<KvCluster>(scoped(client, scope), selector));
+        signs.push(parts::<StatefulSet>(scoped(client, scope)));
+        signs.push(parts::<Pod>(scoped(client, scope)));
+        signs.push(parts::<PersistentVolumeClaim>(scoped(client, scope)));
     }
     signs
+}
+
+/// The watches for keyspaces. The Services of a cluster change when it is created, recovered or
+/// deleted, and its keyspaces must follow.
+pub fn keyspace_signs(client: &Client, namespaces: &[String], selector: Option<&str>) -> Signs {
+    let mut signs = SelectAll::new();
+    for scope in scopes(namespaces) {
+        signs.push(resources::<KvKeyspace>(scoped(client, scope), selector));
+        signs.push(parts::<Service>(scoped(client, scope)));
+    }
+    signs
+}
+
+/// Returns the namespaces to watch. `None` stands for all namespaces.
+fn scopes(namespaces: &[String]) -> Vec<Option<&str>> {
+    match namespaces.is_empty() {
+        true => vec![None],
+        false => namespaces.iter().map(|name| Some(name.as_str())).collect(),
+    }
 }
 
 fn scoped<K>(client: &Client, namespace: Option<&str>) -> Api<PartialObjectMeta<K>>
@@ -72,21 +79,26 @@ where
     }
 }
 
-/// A cluster's object wakes it, except by a change of status alone: that was us.
-fn clusters(
-    api: Api<PartialObjectMeta<KvCluster>>,
-    config: watcher::Config,
-) -> BoxStream<'static, Sign> {
+/// Any change to a resource triggers a pass, except for a change to only its status.
+fn resources<K>(api: Api<PartialObjectMeta<K>>, selector: Option<&str>) -> BoxStream<'static, Sign>
+where
+    K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Send + Sync + DeserializeOwned,
+    K: 'static,
+{
+    let mut config = watcher::Config::default();
+    if let Some(selector) = selector {
+        config = config.labels(selector);
+    }
     let mut known: BTreeMap<Key, String> = BTreeMap::new();
     let events = watcher(api, config).default_backoff();
     let signs = events.filter_map(move |event| {
         let sign = match event {
             Ok(watcher::Event::Apply(object) | watcher::Event::InitApply(object)) => {
                 let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
-                let print = fingerprint(&object);
+                let print = fingerprint(&object.metadata);
                 let is_new = known.get(&key) != Some(&print);
                 known.insert(key.clone(), print);
-                is_new.then_some(Sign::Cluster(key))
+                is_new.then_some(Sign::Changed(key))
             }
             Ok(watcher::Event::Delete(object)) => {
                 let key = key(&object.namespace().unwrap_or_default(), &object.name_any());
@@ -96,7 +108,8 @@ fn clusters(
             Ok(watcher::Event::Init) => None,
             Ok(watcher::Event::InitDone) => Some(Sign::Listed),
             Err(error) => Some(Sign::Failed(format!(
-                "the watch on KvClusters failed: {error}"
+                "the watch on {}s failed: {error}",
+                K::kind(&())
             ))),
         };
         std::future::ready(sign)
@@ -105,8 +118,7 @@ fn clusters(
 }
 
 /// What of an object's metadata is for us to act on.
-fn fingerprint(object: &PartialObjectMeta<KvCluster>) -> String {
-    let meta = &object.metadata;
+fn fingerprint(meta: &ObjectMeta) -> String {
     format!(
         "{:?} {:?} {:?} {:?} {:?} {:?}",
         meta.uid,
@@ -118,12 +130,13 @@ fn fingerprint(object: &PartialObjectMeta<KvCluster>) -> String {
     )
 }
 
-/// Sets, pods and claims carry their cluster's name in a label.
-fn parts<K>(api: Api<PartialObjectMeta<K>>, config: watcher::Config) -> BoxStream<'static, Sign>
+/// The objects of a cluster carry its name in a label.
+fn parts<K>(api: Api<PartialObjectMeta<K>>) -> BoxStream<'static, Sign>
 where
     K: Resource<DynamicType = ()> + Clone + std::fmt::Debug + Send + Sync + DeserializeOwned,
     K: 'static,
 {
+    let config = watcher::Config::default().labels(LABEL_CLUSTER);
     let events = watcher(api, config).default_backoff();
     let signs = events.filter_map(|event| {
         let sign = match event {
@@ -192,7 +205,7 @@ mod tests {
         let mut found = Vec::new();
         while found.len() < 2 {
             match signs.next().await.unwrap() {
-                Sign::Cluster(key) => found.push(key.name),
+                Sign::Changed(key) => found.push(key.name),
                 Sign::Failed(why) => panic!("H53: {why}"),
                 Sign::Part(_) | Sign::Left(_) | Sign::Listed => {}
             }

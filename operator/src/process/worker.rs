@@ -22,9 +22,9 @@ use crate::reconcile::{Memory, Pass, reconcile};
 use crate::validate::SettingsCheck;
 
 /// The longest a pass may take. What it was doing has an unknown outcome then, as after a crash.
-const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest an event may take.
-const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest note of an event, in bytes: the API allows no more, and refuses the event otherwise.
 const NOTE_BYTES_MAX: usize = 1_024;
 
@@ -205,7 +205,7 @@ impl Worker {
 }
 
 /// A note as the API takes it. It may quote a user's words, in any alphabet.
-fn noted(mut text: String) -> String {
+pub(super) fn noted(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(NOTE_BYTES_MAX));
     text
 }

@@ -480,7 +480,7 @@ pub fn collection(resource: &str) -> String {
     let group = match resource {
         "statefulsets" => "/apis/apps/v1",
         "cronjobs" => "/apis/batch/v1",
-        "kvclusters" => "/apis/quorate.dev/v1alpha1",
+        "kvclusters" | "kvkeyspaces" => "/apis/quorate.dev/v1alpha1",
         _ => "/api/v1",
     };
     format!("{group}/namespaces/{NAMESPACE}/{resource}")

@@ -145,6 +145,11 @@ const ELSEWHERE: &[(&str, &str, &str)] = &[
         "pvc_metadata_follows_the_spec_and_keeps_foreign_keys",
     ),
     (
+        "tls.client.authoritySecretName",
+        "kubernetes/keyspaces.rs",
+        "a_cluster_joins_a_pool_and_its_tenant_is_accepted_throughout_each_rotation",
+    ),
+    (
         "tls.client.extraNames",
         "kubernetes/certificates.rs",
         "extra_names_are_added_to_the_server_certificate_and_removed",

@@ -4,6 +4,7 @@
 mod certificates;
 mod convergence;
 mod fields;
+mod keyspaces;
 mod kubernetes;
 mod manifests;
 mod matrix;

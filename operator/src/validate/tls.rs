@@ -7,8 +7,8 @@ use regex::Regex;
 use super::Findings;
 use crate::certificates::Asked;
 use crate::crd::{
-    ANNOTATION_ROTATE_CERTIFICATES, HOST_NAME, KvCluster, KvClusterSpec, Plaintext, TLS_OFF,
-    TLS_ON, TlsMode,
+    ANNOTATION_ROTATE_CERTIFICATES, ClientAuth, ClientSecretFormat, HOST_NAME, KvCluster,
+    KvClusterSpec, Plaintext, TLS_OFF, TLS_ON, TlsMode,
 };
 use crate::quantity::duration_ms;
 use crate::record::Record;
@@ -135,5 +135,28 @@ pub(super) fn check_extra_names(spec: &KvClusterSpec, found: &mut Findings) {
             );
             found.refuse(format!("{path}[{index}]"), problem);
         }
+    }
+}
+
+/// Every cluster of a pool accepts the certificates of all its tenants, so it must check users.
+pub(super) fn check_shared_authority(spec: &KvClusterSpec, found: &mut Findings) {
+    let (path, client) = ("spec.tls.client.authoritySecretName", &spec.tls.client);
+    if client.authority_secret_name.is_none() {
+        return;
+    }
+    if client.mode != TlsMode::OperatorManaged || client.client_auth == ClientAuth::None {
+        let problem = "needs mode OperatorManaged, and a clientAuth other than None";
+        found.refuse(path, problem);
+    }
+    if !spec.auth.as_ref().is_some_and(|auth| auth.enabled) {
+        let problem = "needs spec.auth.enabled; without it, every client of the shared CA could \
+                       read and write all keys";
+        found.refuse(path, problem);
+    }
+    let mut formats = spec.client_secrets.iter().map(|secret| secret.format);
+    if formats.any(|format| format == ClientSecretFormat::Kamaji) {
+        let problem = "cannot be used with a client Secret in the format Kamaji, which contains \
+                       the key of the CA; give Kamaji a separate cluster";
+        found.refuse(path, problem);
     }
 }

@@ -31,7 +31,10 @@ pub fn start(world: &Arc<World>) {
     let start = Start::Static {
         initial_cluster: listed.collect(),
         state: InitialState::New,
-        token: "simulated".to_owned(),
+        token: match first[0].name.as_str() {
+            "m0" => "simulated".to_owned(),
+            other => other.to_owned(),
+        },
     };
     for machine in &world.machines {
         let mut config = NodeConfig::managed(machine.name.clone(), "data");

@@ -112,7 +112,7 @@ struct Node {
 
 impl Machine {
     pub fn new(
-        number: u64,
+        (cluster, number): (char, u64),
         threads: &Arc<Threads>,
         network: &Arc<SimNetwork>,
         observer: &Observer,
@@ -120,7 +120,7 @@ impl Machine {
     ) -> Arc<Self> {
         Arc::new(Self {
             number,
-            name: format!("m{number}"),
+            name: format!("{cluster}{number}"),
             address: [10, 0, 1, number as u8].into(),
             disk: SimDisk::new(seed),
             clock: Arc::new(MachineClock::new(threads)),
@@ -148,7 +148,13 @@ impl Machine {
     /// The same machine with another disk, cut off from all others.
     pub fn fork(&self, disk: SimDisk, seed: u64) -> Arc<Self> {
         let network = SimNetwork::new(&self.threads, seed, 1000);
-        let blank = Self::new(self.number, &self.threads, &network, &self.observer, seed);
+        let blank = Self::new(
+            ('m', self.number),
+            &self.threads,
+            &network,
+            &self.observer,
+            seed,
+        );
         disk.set_latency(Latency::default());
         Arc::new(Self {
             name: format!("{}{FORK}", self.name.trim_end_matches(FORK)),

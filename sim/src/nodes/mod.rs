@@ -28,6 +28,7 @@ mod history;
 mod holders;
 mod kubernetes;
 mod machine;
+mod moves;
 mod network;
 mod observer;
 mod options;
@@ -110,13 +111,27 @@ fn run(options: &Options, trace: &mut Trace) -> Result<Summary, Violation> {
     let mut tape = Tape::new(options.seed);
     let threads = Threads::new(tape.next_u64());
     let observer = Observer::new(&threads, std::mem::take(trace));
-    let world = World::new(options.clone(), &threads, &observer, tape);
+    let second = options.has_moves.then(|| {
+        World::new(
+            options.clone(),
+            'n',
+            &threads,
+            &observer,
+            Tape::new(tape.next_u64()),
+        )
+    });
+    let world = World::new(options.clone(), 'm', &threads, &observer, tape);
     let verdict = Arc::new(OnceLock::new());
-    let (result, machines) = (Arc::clone(&verdict), world.machines.clone());
+    let worlds = second.iter().chain([&world]);
+    let machines = Vec::from_iter(worlds.flat_map(|it| it.machines.clone()));
+    let result = Arc::clone(&verdict);
     let ran = catch_unwind(AssertUnwindSafe(|| {
         tracing::subscriber::with_default(observer.clone(), || {
             threads.run(move || {
-                result.get_or_init(|| history(&world));
+                result.get_or_init(|| match second {
+                    Some(second) => moves::history(&[Arc::clone(&world), second]),
+                    None => history(&world),
+                });
                 world.observer.end();
             });
         });

@@ -39,8 +39,8 @@ pub struct Observer {
 #[derive(Default)]
 struct State {
     trace: Trace,
-    /// The state hash after each index.
-    digests: BTreeMap<u64, u64>,
+    /// The state hash after each index, by the letter that names the cluster.
+    digests: BTreeMap<(Option<char>, u64), u64>,
     violation: Option<Violation>,
     has_ended: bool,
     /// The lines so far, without their numbers, once repeats are left out.
@@ -109,7 +109,8 @@ impl Observer {
     }
 
     fn applied(&self, machine: &str, Applied { index, digest }: Applied) {
-        let first = *self.state.lock().digests.entry(index).or_insert(digest);
+        let place = (machine.chars().next(), index);
+        let first = *self.state.lock().digests.entry(place).or_insert(digest);
         self.ensure(first == digest, "state-hash", || {
             format!(
                 "after entry {index}, the state hash of {machine} is {digest:x}, expected \

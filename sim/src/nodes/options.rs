@@ -72,6 +72,8 @@ pub struct Options {
     pub has_auth: bool,
     /// Whether two tenants use keyspaces. They need auth.
     pub has_keyspaces: bool,
+    /// Whether keyspaces move between two clusters. Their tenants replace all other clients.
+    pub has_moves: bool,
     /// Whether the members back up to a bucket, which a standby follows.
     pub has_backup: bool,
     /// Of a thousand calls to the bucket, those that fail.
@@ -124,6 +126,7 @@ const KINDS: &[Kind<Options>] = kinds! {
     "bucket-outages": bucket_outages_ms = 0;
     "bucket-failures": bucket_failures = 0;
     "backup": has_backup = false;
+    "moves": has_moves = false;
     "keyspaces": has_keyspaces = false;
     "auth": has_auth = false;
     "crash-states": crash_states = false;
@@ -171,6 +174,9 @@ const FIRST_BACKUP_SEED: u64 = 5_000_001;
 /// Earlier seeds have no keyspaces, for the same reason.
 const FIRST_KEYSPACE_SEED: u64 = 8_000_001;
 
+/// Earlier seeds have one cluster, for the same reason, as do 15 in 16 others.
+const FIRST_MOVE_SEED: u64 = 9_000_001;
+
 /// One of `values` in `exists` seeds of a thousand, else 0.
 fn maybe(tape: &mut Tape, exists: u64, values: &[u64]) -> u64 {
     one_of(tape, values) * u64::from(tape.chance(exists))
@@ -202,6 +208,11 @@ impl Options {
             self.has_drill = !self.operator && tape.chance(500);
         }
         self.has_keyspaces = self.seed >= FIRST_KEYSPACE_SEED && self.has_auth && self.has_levels;
+        self.has_moves = self.seed >= FIRST_MOVE_SEED && self.seed % 16 == 3 && !self.operator;
+        if self.has_moves {
+            self.operator_faults = some(tape, 700, 400);
+            (self.upgrades_ms, self.rollback_window_ms, self.crash_states) = (0, 0, false);
+        }
     }
 }
 
@@ -239,6 +250,7 @@ impl Mixture for Options {
             compares: false,
             has_auth: false,
             has_keyspaces: false,
+            has_moves: false,
             has_backup: false,
             bucket_failures: 0,
             bucket_outages_ms: 0,

@@ -36,7 +36,8 @@ pub fn caller(name: &str) -> Caller {
     }
 }
 
-pub fn run(world: &World, tape: &mut Tape) {
+/// Enables auth. Returns false if the faults have ended first.
+pub fn enable(world: &World, tape: &mut Tape) -> bool {
     let (user, role) = (ROOT.to_owned(), ROOT.to_owned());
     let add = AuthOp::AddUser {
         user: user.clone(),
@@ -46,8 +47,15 @@ pub fn run(world: &World, tape: &mut Tape) {
     // A step may fail because an earlier attempt has succeeded. Only the last one must succeed.
     while steps.clone().map(|op| change(world, tape, op))[2].is_none() {
         if !world.pause(tape, 300) {
-            return;
+            return false;
         }
+    }
+    true
+}
+
+pub fn run(world: &World, tape: &mut Tape) {
+    if !enable(world, tape) {
+        return;
     }
     for number in 0_u64.. {
         if !world.pause(tape, 1000) {

@@ -95,7 +95,7 @@ impl Tenant<'_> {
         let name = self.name;
         self.world.any_machine(tape).ask(move |client| async move {
             let call = client.call(Terms::default());
-            let found = call.keyspaces(Some(name)).await.ok()?;
+            let found = call.keyspaces(Some(name)).await.ok()?.keyspaces;
             let op = op(name.into(), found.first().map_or(0, |it| it.0.generation));
             Some(call.change_keyspace(op).await.ok()?.created.0)
         })?
@@ -116,6 +116,7 @@ impl Tenant<'_> {
             name,
             generation,
             settings,
+            routes: None,
         })
     }
 

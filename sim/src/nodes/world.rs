@@ -56,8 +56,10 @@ pub struct World {
 }
 
 impl World {
+    /// `cluster` is the first letter of the names of its machines.
     pub fn new(
         options: Options,
+        cluster: char,
         threads: &Arc<Threads>,
         observer: &Observer,
         mut tape: Tape,
@@ -65,7 +67,13 @@ impl World {
         let network = SimNetwork::new(threads, tape.next_u64(), options.latency_us * 1000);
         let spares = if options.changes_ms > 0 { 2 } else { 0 };
         let machines = (0..options.voters + spares).map(|number| {
-            let machine = Machine::new(number, threads, &network, observer, tape.next_u64());
+            let machine = Machine::new(
+                (cluster, number),
+                threads,
+                &network,
+                observer,
+                tape.next_u64(),
+            );
             machine.restore_device(&options);
             machine
         });

@@ -9,11 +9,13 @@ mod backup;
 mod chart;
 mod compare;
 mod control;
+mod cpu_limit;
 mod failover;
 mod keyspaces;
 mod kubernetes;
 mod load;
 mod million;
+mod partitions;
 mod publish;
 mod report;
 mod requests;
@@ -132,7 +134,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     trials::run(stage, report)?;
-    for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL].concat() {
+    for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL, partitions::ALL].concat() {
         if stage.selects(name) {
             println!("{name}");
             let missed = trial(stage).context(name)?;

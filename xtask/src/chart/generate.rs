@@ -100,24 +100,33 @@ fn chart_yaml() -> Result<String> {
         .collect())
 }
 
-/// The CustomResourceDefinition as a template: helm never upgrades what lies in `crds/`.
+/// The CustomResourceDefinitions as a template: helm never upgrades what lies in `crds/`.
 fn crd_template() -> Result<String> {
-    let crd = shell::read(&shell::root().join("deploy/crds.yaml"))?;
-    let metadata = "metadata:\n  name: kvclusters.quorate.dev\n";
+    let crds = shell::read(&shell::root().join("deploy/crds.yaml"))?;
+    let documents: Result<Vec<String>> = crds.split("\n---\n").map(crd_document).collect();
+    Ok(format!(
+        "{{{{/* Generated from deploy/crds.yaml by `{FIX}`. Do not edit. */}}}}\n\
+         {{{{- if .Values.crds.enabled }}}}\n\
+         {}\
+         {{{{- end }}}}\n",
+        documents?.join("---\n")
+    ))
+}
+
+/// Adds the chart's labels and annotations to one definition.
+fn crd_document(crd: &str) -> Result<String> {
     let (head, body) = crd
-        .split_once(metadata)
-        .context("deploy/crds.yaml has no metadata for kvclusters.quorate.dev")?;
+        .split_once("\nspec:\n")
+        .context("a definition in deploy/crds.yaml has no spec")?;
     let head: String = head
         .lines()
         .filter(|line| !line.starts_with('#'))
         .map(|line| format!("{line}\n"))
         .collect();
     // What helm would take for its own is written as a literal.
-    let body = body.replace("{{", "{{ \"{{\" }}");
+    let body = body.trim_end().replace("{{", "{{ \"{{\" }}");
     Ok(format!(
-        "{{{{/* Generated from deploy/crds.yaml by `{FIX}`. Do not edit. */}}}}\n\
-         {{{{- if .Values.crds.enabled }}}}\n\
-         {head}{metadata}\
+        "{head}\
          \x20 labels:\n\
          \x20   {{{{- include \"quorate.labels\" . | nindent 4 }}}}\n\
          \x20 {{{{- if .Values.crds.keep }}}}\n\
@@ -125,7 +134,6 @@ fn crd_template() -> Result<String> {
          \x20   # An uninstalled chart must not take every cluster with it.\n\
          \x20   helm.sh/resource-policy: keep\n\
          \x20 {{{{- end }}}}\n\
-         {body}\
-         {{{{- end }}}}\n"
+         spec:\n{body}\n"
     ))
 }

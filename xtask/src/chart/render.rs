@@ -130,7 +130,7 @@ pub fn install() -> Result<String> {
         lines.map(|line| format!("{line}\n")).collect()
     };
     Ok(format!(
-        "# The KvCluster CRD and the operator for all namespaces:\n\
+        "# The CRDs and the operator for all namespaces:\n\
          #   kubectl apply --server-side -f deploy/install.yaml\n\
          # Generated from deploy/crds.yaml and the chart by `cargo xtask fix`. Do not edit.\n\
          {}---\n{}",

@@ -2,7 +2,7 @@
 //!
 //! | Page | Source |
 //! |---|---|
-//! | `kvcluster.md` | `deploy/crds.yaml` |
+//! | `kvcluster.md`, `kvkeyspace.md` | `deploy/crds.yaml` |
 //! | `commands.md` | The help that the binary prints |
 //! | `flags.md` | `node/src/flags/table.rs` |
 //! | `metrics.md` | The `families.txt` files, which tests keep equal to the code |
@@ -11,8 +11,8 @@
 
 mod commands;
 mod flags;
-mod kvcluster;
 mod metrics;
+mod resource;
 
 use crate::checks;
 use anyhow::{Context, Result, ensure};
@@ -23,7 +23,14 @@ use std::path::Path;
 pub fn run(check: bool) -> Result<()> {
     let binary = std::env::var("QUORATE_BIN").or_else(|_| checks::built("--bin", "quorate"))?;
     let pages = [
-        ("docs/kvcluster.md", kvcluster::page()?),
+        (
+            "docs/kvcluster.md",
+            resource::page("KvCluster", resource::CLUSTER)?,
+        ),
+        (
+            "docs/kvkeyspace.md",
+            resource::page("KvKeyspace", resource::KEYSPACE)?,
+        ),
         ("docs/commands.md", commands::page(Path::new(&binary))?),
         ("docs/flags.md", flags::page()?),
         ("docs/metrics.md", metrics::page()?),

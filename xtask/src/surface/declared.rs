@@ -10,10 +10,18 @@ use std::path::{Path, PathBuf};
 pub fn entries(tree: &Path) -> Result<Entries> {
     let read = |path: &str| shell::read(&tree.join(path));
     let mut entries = Entries::new();
-    let crd: Value = serde_saphyr::from_str(&read("deploy/crds.yaml")?)?;
-    for version in crd["spec"]["versions"].as_array().into_iter().flatten() {
-        let name = format!("crd {} $", version["name"].as_str().unwrap_or_default());
-        schema(&name, &version["schema"]["openAPIV3Schema"], &mut entries);
+    for crd in serde_saphyr::from_multiple::<Value>(&read("deploy/crds.yaml")?)? {
+        let prefix = match crd["spec"]["names"]["kind"].as_str().unwrap_or_default() {
+            "KvCluster" => "crd".to_owned(),
+            kind => format!("crd {kind}"),
+        };
+        for version in crd["spec"]["versions"].as_array().into_iter().flatten() {
+            let name = format!(
+                "{prefix} {} $",
+                version["name"].as_str().unwrap_or_default()
+            );
+            schema(&name, &version["schema"]["openAPIV3Schema"], &mut entries);
+        }
     }
     let values = serde_json::from_str(&read("charts/quorate-operator/values.schema.json")?)?;
     schema("helm $", &values, &mut entries);

@@ -62,6 +62,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "quorate-sim",
         &[
             "quorate-raft",
+            "quorate-api",
             "quorate-base",
             "quorate-storage",
             "quorate-kv",
@@ -154,6 +155,17 @@ const MUST_NOT_NAME: &[(&str, &[&str], &str)] = &[
         "certificates are issued from arguments: read files and the clock elsewhere",
     ),
     (
+        "operator/src/keyspace",
+        &[
+            "kube::Client",
+            "kube::Api",
+            "tokio",
+            "std::fs",
+            "SystemTime",
+        ],
+        "decisions do no I/O: read the value in platform/kubernetes/keyspace and pass it in",
+    ),
+    (
         "operator/src/plan",
         &[
             "kube::Client",
@@ -206,6 +218,7 @@ const OPERATOR: &[&str] = &[
     "manifest",
     "plan",
     "status",
+    "keyspace",
     "reconcile",
     "platform",
     "process",

@@ -105,7 +105,9 @@ impl Cluster {
         // Another server on one of these ports would respond in place of ours.
         let slots = 0..SLOTS.min(size + 1);
         for port in slots.flat_map(|slot| cluster.port(slot)..=cluster.last_port(slot)) {
-            TcpListener::bind(("127.0.0.1", port)).with_context(|| {
+            // A child that another thread has just forked can still hold an earlier probe.
+            let is_free = || TcpListener::bind(("127.0.0.1", port)).is_ok();
+            wait::until("a free port", Duration::from_secs(2), is_free).with_context(|| {
                 format!(
                     "loopback port {port} is in use: wait for the other run to finish, or stop the \
                      process that `ss -lptn 'sport = :{port}'` shows"

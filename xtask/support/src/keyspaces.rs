@@ -34,6 +34,17 @@ impl Admin {
         Ok(admin)
     }
 
+    /// Logs in as any user, whose calls then have only that user's permissions.
+    pub fn logged_in(endpoint: String, user: &str) -> Result<Self> {
+        let mut admin = Self {
+            agent: http::agent(),
+            endpoint,
+            token: String::new(),
+        };
+        admin.token = admin.log_in(user)?;
+        Ok(admin)
+    }
+
     /// Adds a user without roles.
     pub fn add_user(&self, name: &str) -> Result<()> {
         let user = json!({"name": name, "password": name});

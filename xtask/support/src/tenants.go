@@ -7,15 +7,18 @@
 //	density  Each tenant watches one key, and writes it once per second.
 //	calm     Tenant t0 sends 500 puts per second. Any failed put ends the command.
 //	flooded  The same, while t1 writes and lists as fast as it can over 100 connections.
+//	routed   Tenant t0 writes as fast as it can to three prefixes, by its routing table.
 package main
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"log"
 	"math"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -36,6 +39,7 @@ const (
 	putsPerSecond    = 500
 	floodConnections = 100
 	floodValueBytes  = 4096
+	routedWriters    = 768
 	// fillTimeout is how long the flood may take to fill its quota.
 	fillTimeout = time.Minute
 )
@@ -61,10 +65,15 @@ type client struct {
 
 // connect logs a tenant in. The number of the connection selects the member.
 func connect(tenant, number int) client {
-	members, name := strings.Split(*endpoints, ","), fmt.Sprint("t", tenant)
+	members := strings.Split(*endpoints, ",")
+	return connectTo(members[number%len(members)], tenant)
+}
+
+func connectTo(member string, tenant int) client {
+	name := fmt.Sprint("t", tenant)
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
 	large := grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))
-	connection := must(grpc.NewClient(members[number%len(members)], plain, large))
+	connection := must(grpc.NewClient(member, plain, large))
 	login := &pb.AuthenticateRequest{Name: name, Password: name}
 	token := must(pb.NewAuthClient(connection).Authenticate(context.Background(), login)).Token
 	return client{metadata.AppendToOutgoingContext(context.Background(), "token", token), connection}
@@ -89,6 +98,10 @@ func measure(perSecond int, request func(number int)) {
 		})
 	}
 	all.Wait()
+	report(latencies, began)
+}
+
+func report(latencies []time.Duration, began time.Time) {
 	slices.Sort(latencies)
 	ms := func(percent int) float64 { return latencies[len(latencies)*percent/100].Seconds() * 1e3 }
 	fmt.Println("end", len(latencies), time.Since(began).Seconds(), ms(50), ms(99))
@@ -161,6 +174,51 @@ func flood() {
 	}
 }
 
+type partition struct {
+	Endpoints []string
+	Prefixes  [][]byte
+}
+
+// readRoutes returns the partitions of t0. The first one stores the keys that have no prefix.
+func readRoutes() []partition {
+	member, _, _ := strings.Cut(*endpoints, ",")
+	request := must(http.NewRequest("POST", "http://"+member+"/v3/keyspace/routes", strings.NewReader("{}")))
+	login, _ := metadata.FromOutgoingContext(connect(0, 0).ctx)
+	request.Header.Set("Authorization", login.Get("token")[0])
+	response := must(http.DefaultClient.Do(request))
+	var table struct {
+		Routes struct{ Partitions []partition }
+	}
+	must(table, json.NewDecoder(response.Body).Decode(&table))
+	must(response, response.Body.Close())
+	return table.Routes.Partitions
+}
+
+// routed gives each prefix a third of the writers, which connect to the members of its partition.
+func routed() {
+	partitions, clients := readRoutes(), make([]client, 9)
+	for number := range clients {
+		prefix := fmt.Sprint(number%3, "/")
+		stores := func(it partition) bool { return len(it.Prefixes) > 0 && string(it.Prefixes[0]) == prefix }
+		owner := partitions[max(0, slices.IndexFunc(partitions, stores))]
+		clients[number] = connectTo(strings.TrimPrefix(owner.Endpoints[number/3], "http://"), 0)
+	}
+	fmt.Println("begin")
+	began, latencies := time.Now(), make([][]time.Duration, routedWriters)
+	var all sync.WaitGroup
+	for writer := range latencies {
+		all.Go(func() {
+			for sent := began; sent.Sub(began).Seconds() < float64(*seconds); sent = time.Now() {
+				key := fmt.Appendf(nil, "%d/%d/%d", writer%3, writer, len(latencies[writer]))
+				must(clients[writer%len(clients)].put(key, valueBytes))
+				latencies[writer] = append(latencies[writer], time.Since(sent))
+			}
+		})
+	}
+	all.Wait()
+	report(slices.Concat(latencies...), began)
+}
+
 func main() {
 	flag.Parse()
 	switch flag.Arg(0) {
@@ -171,8 +229,10 @@ func main() {
 	case "flooded":
 		flood()
 		calm()
+	case "routed":
+		routed()
 	default:
-		log.Fatal("name a workload: density, calm or flooded")
+		log.Fatal("name a workload: density, calm, flooded or routed")
 	}
 	must(io.Copy(io.Discard, os.Stdin))
 }

@@ -358,6 +358,19 @@ groups:
           summary: Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.
           description: At the quota, its puts and lease grants are rejected. Other keyspaces are not affected. Delete keys or raise its quota.
           runbook_url: docs/runbook.md#quoratekeyspacequotanearlyused
+      - alert: QuorateKeyspacesOvercommitted
+        expr: |
+          max by (namespace, cluster) (
+            sum without (keyspace) (quorate_keyspace_quota_bytes{job="quorate-member"})
+              / etcd_server_quota_backend_bytes{job="quorate-member"}
+          ) > 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The keyspace quotas of {{ $labels.namespace }}/{{ $labels.cluster }} add up to {{ $value | humanizePercentage }} of the cluster's quota.
+          description: Tenants that stay within their quotas can fill the cluster, which then rejects the writes of all of them.
+          runbook_url: docs/runbook.md#quoratekeyspacesovercommitted
       - alert: QuorateKeyspaceThrottled
         expr: |
           sum by (namespace, cluster, keyspace) (rate(quorate_keyspace_throttled_total{job="quorate-member"}[5m]))

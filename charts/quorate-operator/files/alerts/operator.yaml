@@ -91,6 +91,16 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.cluster }} is stalled with the reason {{ $labels.reason }}.'
           description: The operator cannot continue without your intervention. The condition Stalled says what to do.
           runbook_url: docs/runbook.md#quoratestalled
+      - alert: QuorateKeyspaceNotReady
+        expr: |
+          max by (namespace, keyspace) (quorate_operator_keyspace_status{reason!~"Ready|Suspended|Moving"}) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: KvKeyspace {{ $labels.namespace }}/{{ $labels.keyspace }} has not been ready for 15 minutes.
+          description: Run `kubectl describe kvk {{ $labels.keyspace }} -n {{ $labels.namespace }}` to see the cause and the remedy.
+          runbook_url: docs/runbook.md#quoratekeyspacenotready
       - alert: QuorateUnseen
         expr: |
           max by (namespace, cluster) (quorate_operator_cluster_condition{type="QuorumHealthy", status="Unknown"}) == 1

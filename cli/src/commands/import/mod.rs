@@ -26,6 +26,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, counted, shown};
+use crate::partitions::Partitions;
 use crate::progress;
 use dialect::Dialect;
 use spool::{Pair, Spool};
@@ -137,8 +138,9 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
         largest,
         records,
     } = input.map_err(rejected)?;
-    let client = Client::new(common)?;
+    let partitions = Partitions::load(common).await?;
     if let Some(largest) = largest {
+        let client = partitions.client(partitions.owner(&largest.key));
         check_size(&client, largest).await.map_err(rejected)?;
     }
     let (mut counts, mut batch, mut bytes) = (Counts::default(), BTreeMap::new(), 0);
@@ -168,7 +170,8 @@ pub async fn run(args: ImportArgs, common: &Common) -> Result<(), Failure> {
             } else {
                 counts.created + counts.replaced
             };
-            let written = write(&client, &args, std::mem::take(&mut batch), &mut counts).await;
+            let written =
+                write_routed(&partitions, &args, std::mem::take(&mut batch), &mut counts).await;
             let so_far = format!(
                 "Earlier batches wrote {}. You can safely repeat the import",
                 counted(done, "key")
@@ -202,6 +205,25 @@ fn report(counts: Counts, common: &Common) -> Result<(), Failure> {
              values.",
             counted(different, "key")
         )));
+    }
+    Ok(())
+}
+
+async fn write_routed(
+    partitions: &Partitions,
+    args: &ImportArgs,
+    batch: BTreeMap<Bytes, Bytes>,
+    counts: &mut Counts,
+) -> Result<(), Failure> {
+    let mut batches = BTreeMap::<usize, BTreeMap<Bytes, Bytes>>::new();
+    for (key, value) in batch {
+        batches
+            .entry(partitions.owner(&key))
+            .or_default()
+            .insert(key, value);
+    }
+    for (partition, batch) in batches {
+        write(&partitions.client(partition), args, batch, counts).await?;
     }
     Ok(())
 }

@@ -4,11 +4,17 @@
 //! `access` enforces the confinement, and the service adds and strips the prefix.
 //! `docs/design/keyspaces.md` explains the design.
 
+mod export;
+mod moves;
 mod reads;
+mod routes;
 #[cfg(test)]
 mod tests;
 mod types;
 
+pub use export::Changes;
+pub use moves::{Entry, MoveStep, Page, Stage};
+pub use routes::{Partition, RouteChange, Routing, Span, Table};
 pub use types::*;
 
 use quorate_base::codec::codec;
@@ -21,6 +27,8 @@ pub struct Keyspaces {
     by_name: BTreeMap<Arc<str>, Arc<Keyspace>>,
     /// The name of each client's keyspace. It is shared, so that a compaction need not copy it.
     by_client: Arc<BTreeMap<Arc<str>, Arc<str>>>,
+    /// The keyspaces that are not [`Stage::Active`], by ID.
+    moving: BTreeMap<u64, Arc<Keyspace>>,
     /// Counts the changes to the settings of all keyspaces, so that no generation is used twice.
     pub(crate) generation: u64,
 }
@@ -46,6 +54,16 @@ impl Keyspaces {
         self.by_name.values()
     }
 
+    /// Returns the keyspaces that are not [`Stage::Active`].
+    pub fn moving(&self) -> impl ExactSizeIterator<Item = &Arc<Keyspace>> {
+        self.moving.values()
+    }
+
+    /// Returns the keyspace with this ID unless it is active.
+    pub(crate) fn moving_with_id(&self, id: u64) -> Option<&Arc<Keyspace>> {
+        self.moving.get(&id)
+    }
+
     /// Returns the keyspace to which a user or a certificate's common name is confined.
     pub fn of_client(&self, client: &str) -> Option<&Arc<Keyspace>> {
         self.by_name.get(self.by_client.get(client)?)
@@ -54,6 +72,16 @@ impl Keyspaces {
     /// Returns the current state of `keyspace`, or `None` if it was removed.
     pub fn current(&self, keyspace: &Keyspace) -> Option<&Arc<Keyspace>> {
         self.get(&keyspace.name).filter(|it| it.id == keyspace.id)
+    }
+
+    /// Returns whether `keyspace` was changed after this snapshot was taken.
+    pub fn is_older_than(&self, keyspace: &Keyspace) -> bool {
+        self.generation < keyspace.generation
+    }
+
+    /// Returns whether a keyspace with this ID had been created and was removed again.
+    pub fn has_removed(&self, name: &str, id: u64) -> bool {
+        id <= self.generation && self.get(name).is_none_or(|it| it.id != id)
     }
 
     /// Returns the keyspace that a stored key belongs to.
@@ -101,6 +129,11 @@ impl Keyspaces {
             Some(keyspace) => self.by_name.insert(Arc::clone(name), Arc::clone(keyspace)),
             None => self.by_name.remove(name),
         };
+        if let Some(before) = &before {
+            self.moving.remove(&before.id);
+        }
+        let moving = keyspace.iter().filter(|it| it.stage != Stage::Active);
+        self.moving.extend(moving.map(|it| (it.id, Arc::clone(it))));
         let [old, new] = [&before, &keyspace].map(|it| it.as_ref().map(|it| &it.settings.clients));
         if old == new {
             return;

@@ -7,7 +7,6 @@ use crate::index::Survey;
 use crate::quota::LEASE_BYTES;
 use crate::reader::Reader;
 use crate::state::State;
-use crate::types::Interval;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -63,7 +62,7 @@ impl Reader {
 }
 
 fn usage(state: &State, keyspace: &Keyspace) -> Usage {
-    let all = Interval::prefix(keyspace.prefix());
+    let all = keyspace.keys();
     let (end, leases) = (all.end(), state.leases.count_owned(keyspace.id));
     let mut usage = Usage {
         keys: 0,

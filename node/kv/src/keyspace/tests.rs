@@ -12,6 +12,9 @@ fn keyspace(name: &str) -> Keyspace {
         generation: 1,
         settings: Settings::default(),
         created: Revision(1),
+        routing: Arc::default(),
+        stage: Stage::Active,
+        arrived_by: 0,
         compacted: Revision(-1),
     }
 }
@@ -52,6 +55,7 @@ fn names_are_dns_labels_and_clients_are_bounded() {
             name,
             generation,
             settings,
+            routes: None,
         }
         .validate()
     };

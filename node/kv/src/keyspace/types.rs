@@ -1,8 +1,9 @@
 //! Keyspaces as plain values, and the commands that change them.
 
+use super::{MoveStep, RouteChange, Routing, Stage};
 use crate::auth::ROOT;
 use crate::error::Error;
-use crate::types::{Interval, Revision};
+use crate::types::{Interval, LeaseId, Revision};
 use bytes::Bytes;
 use quorate_base::codec::codec;
 use quorate_base::feature_level::FeatureLevel;
@@ -57,14 +58,20 @@ pub struct Keyspace {
     pub name: Arc<str>,
     /// The generation that created it. A later keyspace with the same name has another ID.
     pub id: u64,
-    /// The generation of the last change to `settings`.
+    /// The generation of the last change to `settings`, `routing` or `stage`.
     pub generation: u64,
     /// The administrator's settings.
     pub settings: Settings,
-    /// The store's revision when it was created. Earlier keys under its prefix are not its own.
+    /// The store's revision at its creation or its move. Its clients read no earlier one.
     pub created: Revision,
     /// The revision at which its clients last compacted, or -1.
     pub compacted: Revision,
+    /// The keys that this partition serves, and where the others are.
+    pub routing: Arc<Routing>,
+    /// Its part in a move.
+    pub stage: Stage,
+    /// The move that created it, or 0.
+    pub arrived_by: u64,
 }
 
 /// A replicated change to a keyspace.
@@ -78,6 +85,8 @@ pub enum KeyspaceOp {
         generation: u64,
         /// The new settings.
         settings: Settings,
+        /// A change to its routing table.
+        routes: Option<Arc<RouteChange>>,
     },
     /// Removes a keyspace with its keys and leases.
     Remove {
@@ -94,6 +103,17 @@ pub enum KeyspaceOp {
         name: Arc<str>,
         /// The oldest revision that stays readable.
         revision: Revision,
+    },
+    /// Takes one step of a move.
+    Move {
+        /// The keyspace's name.
+        name: Arc<str>,
+        /// The generation that the keyspace must have, or 0 if it must not exist.
+        generation: u64,
+        /// Identifies the move in both clusters.
+        move_id: u64,
+        /// The step. It is shared to keep every command small.
+        step: Arc<MoveStep>,
     },
 }
 
@@ -160,18 +180,55 @@ pub enum KeyspaceError {
     Level(FeatureLevel),
     #[error("the keyspace is suspended")]
     Suspended,
+    #[error("the keyspace is moving")]
+    Moving,
+    #[error("the keyspace has moved to {0:?}")]
+    Moved(Vec<String>),
+    /// Has the key ranges of the request.
+    #[error("the request has keys that this partition does not serve")]
+    NotOwned(Arc<Keyspace>, Vec<Interval>),
+    #[error(
+        "this partition holds keys that the new table gives to another one, such as \"{}\": \
+         delete them first, or leave their prefix where it is",
+        .0.escape_ascii()
+    )]
+    HoldsKeys(Bytes),
+    #[error("a table that changes the owner of keys must be prepared before it is committed")]
+    RoutesNotPrepared,
+    #[error(
+        "keyspace {0} takes part in a move, so it cannot be changed this way: finish or cancel the \
+         move, or remove the copy that it has left"
+    )]
+    InMove(Arc<str>),
+    #[error(
+        "lease {:x} of the keyspace has the ID of another lease in this cluster: revoke one of \
+         them, or wait until it expires",
+        .0.0
+    )]
+    LeaseTaken(LeaseId),
+    #[error(
+        "a key of the keyspace has the lease {:x}, which was granted outside the keyspace and \
+         cannot move with it: revoke the lease, or write the key without it",
+        .0.0
+    )]
+    ForeignLease(LeaseId),
+    #[error("the step of the move is invalid: use `quorate keyspace move`")]
+    InvalidStep,
 }
 
 codec! {
     struct Limits { quota_bytes, requests_per_second, write_bytes_per_second }
     enum Serving { 0 = Active, 1 = Suspended }
     struct Settings { clients, limits, serving }
-    struct Keyspace { name, id, generation, settings, created, compacted }
+    struct Keyspace {
+        name, id, generation, settings, created, compacted, routing, stage, arrived_by
+    }
 
     enum KeyspaceOp {
-        0 = Set { name, generation, settings },
+        0 = Set { name, generation, settings, routes },
         1 = Remove { name, generation, deletes_keys },
         2 = Compact { name, revision },
+        3 = Move { name, generation, move_id, step },
     }
 }
 
@@ -183,8 +240,10 @@ pub fn prefix(name: &str) -> Bytes {
 impl KeyspaceOp {
     /// Checks the names, which needs no state.
     pub fn validate(&self) -> Result<(), KeyspaceError> {
-        let (Self::Set { name, .. } | Self::Remove { name, .. } | Self::Compact { name, .. }) =
-            self;
+        let (Self::Set { name, .. }
+        | Self::Remove { name, .. }
+        | Self::Compact { name, .. }
+        | Self::Move { name, .. }) = self;
         let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         let is_label = (1..=NAME_BYTES_MAX).contains(&name.len())
             && name.bytes().all(is_allowed)
@@ -209,6 +268,16 @@ impl KeyspaceOp {
 }
 
 impl Keyspace {
+    /// Checks that the keyspace serves its clients.
+    pub fn check_serving(&self) -> Result<(), KeyspaceError> {
+        match (&self.stage, self.settings.serving) {
+            (Stage::Moved { endpoints, .. }, _) => Err(KeyspaceError::Moved(endpoints.clone())),
+            (Stage::Filling { .. } | Stage::Frozen { .. }, _) => Err(KeyspaceError::Moving),
+            (Stage::Active, Serving::Suspended) => Err(KeyspaceError::Suspended),
+            (Stage::Active, Serving::Active) => Ok(()),
+        }
+    }
+
     /// Returns the prefix under which its keys are stored.
     pub fn prefix(&self) -> Bytes {
         prefix(&self.name)

@@ -4,12 +4,20 @@ use super::Store;
 use crate::command::{Command, Response};
 use crate::error::Error;
 use crate::keyspace::{
-    self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, Row, Settings,
+    self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, RouteChange, Routing, Row,
+    Settings, Stage,
 };
 use crate::types::{DeleteRange, Interval, Revision};
+use crate::walk::{Direction, View, Walk};
+use bytes::Bytes;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::MetaKind;
+use std::iter::once;
+use std::ops::ControlFlow;
 use std::sync::Arc;
+
+/// An error shows at most this much of a key.
+const SHOWN_KEY_BYTES: usize = 100;
 
 impl Store {
     pub(super) fn execute_keyspace(
@@ -27,8 +35,13 @@ impl Store {
                 name,
                 generation,
                 settings,
+                routes,
             } => {
-                let keyspace = Arc::new(self.with_settings(&table, name, *generation, settings)?);
+                let mut keyspace = self.with_settings(&table, name, *generation, settings)?;
+                if let Some(change) = routes {
+                    keyspace.routing = Arc::new(self.rerouted(&keyspace, change)?);
+                }
+                let keyspace = Arc::new(keyspace);
                 self.save_keyspace(name, Some(Arc::clone(&keyspace)));
                 Ok(Response::Keyspace(keyspace))
             }
@@ -38,6 +51,9 @@ impl Store {
                 deletes_keys,
             } => {
                 let keyspace = table.expect(name, *generation)?;
+                if matches!(keyspace.stage, Stage::Frozen { .. }) {
+                    return Err(KeyspaceError::InMove(Arc::clone(name)).into());
+                }
                 if !deletes_keys && self.has_keys(name) {
                     return Err(KeyspaceError::NotEmpty(Arc::clone(name)).into());
                 }
@@ -55,6 +71,15 @@ impl Store {
                 self.save_keyspace(name, Some(Arc::new(compacted)));
                 Ok(Response::Compact)
             }
+            KeyspaceOp::Move {
+                name,
+                generation,
+                move_id,
+                step,
+            } => {
+                let keyspace = self.step_move(&table, (name, *generation), *move_id, step, command);
+                keyspace.map(Response::Keyspace)
+            }
         }
     }
 
@@ -71,6 +96,9 @@ impl Store {
             0 => self.new_keyspace(table, name, generation)?,
             _ => Keyspace::clone(table.expect(name, expected)?),
         };
+        if matches!(before.stage, Stage::Frozen { .. } | Stage::Moved { .. }) {
+            return Err(KeyspaceError::InMove(before.name));
+        }
         table.check_clients(name, settings)?;
         Ok(Keyspace {
             generation,
@@ -79,7 +107,48 @@ impl Store {
         })
     }
 
-    fn new_keyspace(
+    /// Returns the routing state after a change, unless that would hide a stored key.
+    fn rerouted(
+        &self,
+        keyspace: &Keyspace,
+        change: &RouteChange,
+    ) -> Result<Routing, KeyspaceError> {
+        if matches!(keyspace.stage, Stage::Filling { .. }) {
+            return Ok(change.committed());
+        }
+        let mut before = Routing::clone(&keyspace.routing);
+        if keyspace.generation == keyspace.id && change.table.owned().is_some() {
+            // Another partition may still serve the keys of a new one.
+            before.owned = Some(Vec::new());
+        }
+        let after = before.changed(change)?;
+        match self.first_key_outside(keyspace, &after) {
+            Some(key) if !change.commits => Err(KeyspaceError::HoldsKeys(key)),
+            _ => Ok(after),
+        }
+    }
+
+    /// Returns the start of a key that is stored but not served, without the keyspace's prefix.
+    fn first_key_outside(&self, keyspace: &Keyspace, routing: &Routing) -> Option<Bytes> {
+        let (all, owned) = (keyspace.keys(), routing.owned.as_ref()?);
+        let starts = once(all.start().clone()).chain(owned.iter().map(|it| it.1.clone()));
+        let ends = owned.iter().map(|it| it.0.clone()).chain(all.end());
+        let gaps = starts
+            .zip(ends)
+            .map(|(start, end)| Interval::Between { start, end });
+        let gap = { gaps }.find(|gap| self.shared.state.read().index.count(gap) > 0)?;
+        let mut first = None;
+        Walk::new(&gap, View::Own, Direction::Forward).run(&self.shared, |key, _| {
+            let own = keyspace.strip(key).unwrap_or_default();
+            first = Some(Bytes::copy_from_slice(
+                &own[..own.len().min(SHOWN_KEY_BYTES)],
+            ));
+            ControlFlow::Break(())
+        });
+        first
+    }
+
+    pub(super) fn new_keyspace(
         &self,
         table: &Keyspaces,
         name: &Arc<str>,
@@ -105,6 +174,9 @@ impl Store {
             settings: Settings::default(),
             created: Revision(self.revision()),
             compacted: Revision(-1),
+            routing: Arc::default(),
+            stage: Stage::Active,
+            arrived_by: 0,
         })
     }
 
@@ -113,9 +185,13 @@ impl Store {
         self.shared.state.read().index.count(&all) > 0
     }
 
-    /// Deletes the keys in one revision. A keyspace's leases have no keys outside its prefix.
-    fn remove_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
+    pub(super) fn remove_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
         self.save_keyspace(&keyspace.name, None);
+        self.empty_keyspace(keyspace, command);
+    }
+
+    /// Deletes the keys in one revision. A keyspace's leases have no keys outside its prefix.
+    pub(super) fn empty_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
         let delete = DeleteRange {
             interval: Interval::prefix(keyspace.prefix()),
             prev_kv: false,
@@ -130,7 +206,7 @@ impl Store {
         }
     }
 
-    fn save_keyspace(&mut self, name: &Arc<str>, keyspace: Option<Arc<Keyspace>>) {
+    pub(super) fn save_keyspace(&mut self, name: &Arc<str>, keyspace: Option<Arc<Keyspace>>) {
         let mut table = Keyspaces::clone(&self.shared.keyspaces.load());
         if let Some(changed) = keyspace
             .as_ref()

@@ -9,6 +9,9 @@ use crate::types::LeaseId;
 use quorate_raft::mark;
 use quorate_storage::revision_log::MetaKind;
 
+/// The remaining time of a lease whose keyspace is moving.
+pub(super) const PAUSED_MS: u64 = 1 << 40;
+
 impl Store {
     /// What has become of leases since the last call, in order; `None` for one that has ended.
     pub fn take_lease_changes(&mut self) -> Vec<(LeaseId, Option<Lease>)> {
@@ -58,6 +61,8 @@ impl Store {
                             "lease: renewed while the leader lets it expire",
                             remaining_ms == 0
                         );
+                    } else if self.is_paused(lease) {
+                        self.write_lease(id, lease, Some(PAUSED_MS));
                     } else if remaining_ms == 0 {
                         self.revoke(id, command);
                     } else {
@@ -69,7 +74,17 @@ impl Store {
         }
     }
 
-    fn lease(&self, id: LeaseId, keyspace: Option<&Keyspace>) -> Result<Lease, Error> {
+    fn is_paused(&self, lease: Lease) -> bool {
+        lease.owner != 0
+            && self
+                .shared
+                .keyspaces
+                .load()
+                .moving_with_id(lease.owner)
+                .is_some()
+    }
+
+    pub(super) fn lease(&self, id: LeaseId, keyspace: Option<&Keyspace>) -> Result<Lease, Error> {
         let lease = self.shared.state.read().leases.visible(id, keyspace);
         lease.ok_or(Error::LeaseNotFound)
     }
@@ -84,7 +99,12 @@ impl Store {
         id
     }
 
-    fn write_lease(&mut self, id: LeaseId, lease: Lease, remaining_ms: Option<u64>) -> Response {
+    pub(super) fn write_lease(
+        &mut self,
+        id: LeaseId,
+        lease: Lease,
+        remaining_ms: Option<u64>,
+    ) -> Response {
         let lease = Lease {
             remaining_ms,
             written: self.applied.index,

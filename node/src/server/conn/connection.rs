@@ -185,19 +185,31 @@ where
     };
     if let Ok(Ok((protocol, read))) = found {
         let io = ClientIo::new(read, io, Transfer::new(&connection.client.unsent));
-        match protocol {
-            Protocol::Http1 => {
-                Box::pin(http1(&connection, io, &permit)).await;
-                if let Some(head) = connection.upgrade.get() {
-                    let call = Box::pin(gateway::upgraded(&connection, head));
-                    let call = seated(&connection, &permit, call);
-                    permit.closing().run_until_cancelled(call).await;
+        let served = async {
+            match protocol {
+                Protocol::Http1 => {
+                    Box::pin(http1(&connection, io, &permit)).await;
+                    if let Some(head) = connection.upgrade.get() {
+                        let call = Box::pin(gateway::upgraded(&connection, head));
+                        let call = seated(&connection, &permit, call);
+                        permit.closing().run_until_cancelled(call).await;
+                    }
+                }
+                Protocol::Http2 => {
+                    let io = LazyPongs::new(io.postponing_flushes());
+                    http2(&connection, io, &permit).await;
                 }
             }
-            Protocol::Http2 => {
-                let io = LazyPongs::new(io.postponing_flushes());
-                http2(&connection, io, &permit).await;
-            }
+        };
+        let dismissed = async {
+            connection.client.dismissed().await;
+            permit.closing().cancel();
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            () = served => {}
+            () = dismissed => {}
         }
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! Must not know: sockets, how a membership change works.
 
-use super::backup;
+use super::{backup, keyspace, keyspace_moves};
+use crate::config::REQUEST_BYTES_MAX;
 use crate::service::{
     AdminError, Bootstrap, Call, Changed, Client, Join, MembershipView, Phase, Recover,
     RequestError, Service, Shortage, Standing, Status, Terms,
@@ -11,8 +12,10 @@ use crate::service::{
 use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
 use quorate_api::admin::v1::change_response::Outcome;
-use quorate_kv::Interval;
+use quorate_api::keyspace::v1 as keyspace_pb;
+use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use quorate_kv::auth::{Declared, DeclaredUser, Permission, ROOT};
+use quorate_kv::{Caller, Interval};
 use quorate_member::tls::{Port, Ports};
 use std::sync::Arc;
 use tonic::{Code, Request, Response};
@@ -29,6 +32,7 @@ pub struct AdminService {
 /// Serves gRPC requests that carry their [`Client`] as an extension.
 pub fn admin_server(service: Arc<Service>, name: String, tls: Ports) -> AdminServer<AdminService> {
     AdminServer::new(AdminService { service, name, tls })
+        .max_decoding_message_size(REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
 }
 
 fn call<T>(request: &Request<T>) -> Call<'_> {
@@ -36,6 +40,13 @@ fn call<T>(request: &Request<T>) -> Call<'_> {
     client
         .expect("every connection of the admin port brings its client")
         .call(Terms::default())
+}
+
+impl AdminService {
+    /// Returns a client that needs no user. The admin port has already admitted the caller.
+    fn privileged(&self) -> Client {
+        self.service.client(Caller::NODE)
+    }
 }
 
 #[tonic::async_trait]
@@ -175,6 +186,51 @@ impl Admin for AdminService {
         let changes = call(&request).declare_auth(declared(asked.clone())?, asked.dry_run);
         let changes = changes.await.map_err(wire)?;
         Ok(Response::new(pb::DeclareAuthResponse { changes }))
+    }
+
+    async fn list_keyspaces(
+        &self,
+        request: Request<keyspace_pb::ListRequest>,
+    ) -> Answer<keyspace_pb::ListResponse> {
+        let client = self.privileged();
+        let answer = keyspace::list(client.call(Terms::default()), request.into_inner());
+        answer.await.map(Response::new).map_err(wire)
+    }
+
+    async fn set_keyspace(
+        &self,
+        request: Request<keyspace_pb::SetRequest>,
+    ) -> Answer<keyspace_pb::SetResponse> {
+        let client = self.privileged();
+        let answer = keyspace::set(client.call(Terms::default()), request.into_inner());
+        answer.await.map(Response::new).map_err(wire)
+    }
+
+    async fn remove_keyspace(
+        &self,
+        request: Request<keyspace_pb::RemoveRequest>,
+    ) -> Answer<keyspace_pb::RemoveResponse> {
+        let client = self.privileged();
+        let answer = keyspace::remove(client.call(Terms::default()), request.into_inner());
+        answer.await.map(Response::new).map_err(wire)
+    }
+
+    async fn export_keyspace(
+        &self,
+        request: Request<keyspace_pb::ExportRequest>,
+    ) -> Answer<keyspace_pb::ExportResponse> {
+        let client = self.privileged();
+        let answer = keyspace_moves::export(client.call(Terms::default()), request.into_inner());
+        answer.await.map(Response::new).map_err(wire)
+    }
+
+    async fn move_keyspace(
+        &self,
+        request: Request<keyspace_pb::MoveRequest>,
+    ) -> Answer<keyspace_pb::MoveResponse> {
+        let client = self.privileged();
+        let answer = keyspace_moves::step(client.call(Terms::default()), request.into_inner());
+        answer.await.map(Response::new).map_err(wire)
     }
 
     async fn brief(&self, request: Request<pb::BriefRequest>) -> Answer<pb::BriefResponse> {

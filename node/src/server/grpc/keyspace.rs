@@ -1,45 +1,127 @@
 //! Converts the calls of `quorate.keyspace.v1` from and to their messages.
 
+use super::keyspace_moves::{export, step};
 use super::methods::KeyspaceRpc;
 use super::protobuf::{decode, encode};
 use crate::service::{Call, Status};
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_api::keyspace::v1 as pb;
-use quorate_kv::keyspace::{Keyspace, KeyspaceOp, Limits, Serving, Settings, Usage};
+use quorate_api::routes;
+use quorate_kv::Interval;
+use quorate_kv::keyspace::{
+    self as stored, Keyspace, KeyspaceOp, Limits, Partition, RouteChange, Serving, Settings, Stage,
+    Table, Usage,
+};
+use std::sync::Arc;
 
 pub async fn answer(call: Call<'_>, rpc: KeyspaceRpc, message: Bytes) -> Result<Bytes, Status> {
     match rpc {
-        KeyspaceRpc::List => {
-            let pb::ListRequest { name } = decode(message)?;
-            let found = call
-                .keyspaces(Some(&*name).filter(|it| !it.is_empty()))
-                .await?;
-            let keyspaces = found
-                .iter()
-                .map(|(it, usage)| keyspace(it, *usage))
-                .collect();
-            encode(&pb::ListResponse { keyspaces })
+        KeyspaceRpc::List => encode(&list(call, decode(message)?).await?),
+        KeyspaceRpc::Set => encode(&set(call, decode(message)?).await?),
+        KeyspaceRpc::Remove => encode(&remove(call, decode(message)?).await?),
+        KeyspaceRpc::Routes => {
+            let pb::RoutesRequest {} = decode(message)?;
+            let routes = call.routes().await?.as_ref().map(routes_message);
+            encode(&pb::RoutesResponse { routes })
         }
-        KeyspaceRpc::Set => {
-            let request: pb::SetRequest = decode(message)?;
-            let op = KeyspaceOp::Set {
-                name: request.name.into(),
-                generation: request.generation,
-                settings: settings(request.settings.unwrap_or_default()),
-            };
-            let generation = call.change_keyspace(op).await?.generation;
-            encode(&pb::SetResponse { generation })
-        }
-        KeyspaceRpc::Remove => {
-            let request: pb::RemoveRequest = decode(message)?;
-            let op = KeyspaceOp::Remove {
-                name: request.name.into(),
-                generation: request.generation,
-                deletes_keys: request.delete_keys,
-            };
-            call.change_keyspace(op).await?;
-            encode(&pb::RemoveResponse {})
-        }
+        KeyspaceRpc::Export => encode(&export(call, decode(message)?).await?),
+        KeyspaceRpc::Move => encode(&step(call, decode(message)?).await?),
+    }
+}
+
+/// Serves `List`.
+pub async fn list(call: Call<'_>, request: pb::ListRequest) -> Result<pb::ListResponse, Status> {
+    let name = Some(&*request.name).filter(|it| !it.is_empty());
+    let found = call.keyspaces(name).await?;
+    let keyspaces = found
+        .keyspaces
+        .iter()
+        .map(|(it, usage)| keyspace(it, *usage));
+    Ok(pb::ListResponse {
+        keyspaces: keyspaces.collect(),
+        cluster_id: found.cluster_id,
+        revision: found.revision.0,
+        inbound_moves: found.inbound_moves,
+    })
+}
+
+/// Serves `Set`.
+pub async fn set(call: Call<'_>, request: pb::SetRequest) -> Result<pb::SetResponse, Status> {
+    let routes = match request
+        .routes
+        .map(|it| route_change(&request.name, it))
+        .transpose()
+    {
+        Ok(routes) => routes.map(Arc::new),
+        Err(why) => return Err(call.invalid_change(why).await),
+    };
+    let op = KeyspaceOp::Set {
+        routes,
+        name: request.name.into(),
+        generation: request.generation,
+        settings: settings(request.settings.unwrap_or_default()),
+    };
+    let generation = call.change_keyspace(op).await?.generation;
+    Ok(pb::SetResponse { generation })
+}
+
+pub async fn remove(
+    call: Call<'_>,
+    request: pb::RemoveRequest,
+) -> Result<pb::RemoveResponse, Status> {
+    let op = KeyspaceOp::Remove {
+        name: request.name.into(),
+        generation: request.generation,
+        deletes_keys: request.delete_keys,
+    };
+    call.change_keyspace(op).await?;
+    Ok(pb::RemoveResponse {})
+}
+
+/// Validates a table, and computes the stored keys of each partition of the keyspace `name`.
+fn route_change(name: &str, change: pb::RouteChange) -> Result<RouteChange, String> {
+    let message = change.routes.unwrap_or_default();
+    let pieces = routes::Table::new(message.clone())?.split(&[0], &[0]);
+    let prefix = stored::prefix(name);
+    let end = Interval::prefix(prefix.clone()).end().unwrap_or_default();
+    let with_prefix = |key: &[u8]| Bytes::from([&prefix[..], key].concat());
+    let span = |piece: &routes::Piece| match &piece.range_end[..] {
+        [0] => (with_prefix(&piece.key), end.clone()),
+        range_end => (with_prefix(&piece.key), with_prefix(range_end)),
+    };
+    let partition = |(index, it): (usize, pb::Partition)| Partition {
+        name: it.name,
+        endpoints: it.endpoints,
+        prefixes: it.prefixes,
+        spans: pieces
+            .iter()
+            .filter(|it| it.partition == index)
+            .map(span)
+            .collect(),
+    };
+    let table = Table {
+        own: message.partition,
+        partitions: message
+            .partitions
+            .into_iter()
+            .enumerate()
+            .map(partition)
+            .collect(),
+    };
+    let commits = change.commit;
+    Ok(RouteChange { table, commits })
+}
+
+fn routes_message(table: &Table) -> pb::Routes {
+    let partition = |it: &Partition| pb::Partition {
+        name: it.name.clone(),
+        endpoints: it.endpoints.clone(),
+        prefixes: it.prefixes.clone(),
+    };
+    pb::Routes {
+        partition: table.own.clone(),
+        partitions: table.partitions.iter().map(partition).collect(),
     }
 }
 
@@ -64,7 +146,24 @@ fn keyspace(keyspace: &Keyspace, usage: Usage) -> pb::Keyspace {
         limits,
         serving,
     } = &keyspace.settings;
+    let (stage, move_id, progress) = match &keyspace.stage {
+        Stage::Active => (pb::Stage::Active, 0, None),
+        Stage::Filling { progress } => {
+            let progress = pb::Progress::decode(progress.clone()).ok();
+            (pb::Stage::Filling, keyspace.arrived_by, progress)
+        }
+        Stage::Frozen { move_id } => (pb::Stage::Frozen, *move_id, None),
+        Stage::Moved { move_id, .. } => (pb::Stage::Moved, *move_id, None),
+    };
     pb::Keyspace {
+        id: keyspace.id,
+        routes: keyspace.routing.table.as_ref().map(routes_message),
+        next_routes: keyspace.routing.next.as_ref().map(routes_message),
+        stage: stage.into(),
+        move_id,
+        progress,
+        arrived_by: keyspace.arrived_by,
+        created_revision: keyspace.created.0,
         name: keyspace.name.to_string(),
         generation: keyspace.generation,
         settings: Some(pb::Settings {

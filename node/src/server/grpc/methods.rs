@@ -86,6 +86,9 @@ pub enum KeyspaceRpc {
     List,
     Set,
     Remove,
+    Routes,
+    Export,
+    Move,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,6 +218,9 @@ const METHODS: &[Row] = rows! {
         List: Unary Keyspace(List) "/keyspace/list";
         Set: Unary Keyspace(Set) "/keyspace/set";
         Remove: Unary Keyspace(Remove) "/keyspace/remove";
+        Routes: Unary Keyspace(Routes) "/keyspace/routes";
+        Export: Unary Keyspace(Export) "/keyspace/export";
+        Move: Unary Keyspace(Move) "/keyspace/move";
     }
     "grpc.health.v1.Health" {
         Check: Unary HealthCheck "";

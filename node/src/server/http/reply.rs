@@ -8,7 +8,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use futures_util::task::AtomicWaker;
-use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Response, StatusCode, header, request};
+use quorate_api::routes;
 use quorate_kv::KeyValue;
 use serde::Serialize;
 use std::sync::Arc;
@@ -93,6 +94,24 @@ impl Problem {
         }
     }
 
+    /// Like [`Problem::into_response`], but redirects a request whose key is in another cluster.
+    pub fn answering(mut self, head: &request::Parts) -> Response<Bytes> {
+        let endpoint = routes::redirect(&self.message).and_then(|all| all.split(',').next());
+        let location = endpoint.zip(head.uri.path_and_query());
+        let location =
+            location.and_then(|(to, path)| HeaderValue::try_from(format!("{to}{path}")).ok());
+        let Some(location) = location else {
+            return self.into_response();
+        };
+        self.status = StatusCode::TEMPORARY_REDIRECT;
+        "Nothing was changed. Repeat the request at the URL in the Location header. A login token \
+         is valid only in the cluster that has issued it."
+            .clone_into(&mut self.remedy);
+        let mut response = self.into_response();
+        response.headers_mut().insert(header::LOCATION, location);
+        response
+    }
+
     pub fn into_response(self) -> Response<Bytes> {
         let body = ProblemJson {
             code: quorate_member::metrics::CODES[self.code as usize],
@@ -124,6 +143,10 @@ impl From<Status> for Problem {
             _ if status == errors::KEYSPACE_SUSPENDED => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "Nothing was changed. Retry when the keyspace has been resumed.",
+            ),
+            _ if routes::is_transient(&status.message) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "Nothing was changed. Retry in a moment.",
             ),
             Code::PermissionDenied => (
                 StatusCode::FORBIDDEN,

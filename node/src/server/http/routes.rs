@@ -71,7 +71,7 @@ pub async fn answer(
         Ok(()) => routed(connection, head, body).await,
         Err(problem) => ("refused", Err(problem)),
     };
-    let mut response = answer.unwrap_or_else(|problem| problem.into_response().map(Payload::Whole));
+    let mut response = answer.unwrap_or_else(|problem| problem.answering(head).map(Payload::Whole));
     hosts.share(head, response.headers_mut());
     let status = response.status();
     context

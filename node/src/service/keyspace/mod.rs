@@ -2,21 +2,27 @@
 //!
 //! Two independent checks confine a client. `view` adds the keyspace's prefix to the request and
 //! strips it from the response. `kv/access.rs` then allows only keys with that prefix, so a mistake
-//! in `view` rejects a request and leaks nothing. `tenant` and `rate` enforce the limits.
+//! in `view` rejects a request and leaks nothing. `tenant` and `rate` enforce the limits. `routes`,
+//! `moves` and `departures` serve keyspaces that have several partitions or change their cluster.
 
+mod departures;
+mod moves;
 mod rate;
+mod routes;
 mod tenant;
 mod view;
 
+pub(super) use departures::check_stream;
+pub(super) use routes::{departure, rejection};
 pub(super) use tenant::{Tenant, Tenants};
 
 use super::call::Call;
-use super::errors::Status;
+use super::errors::{Code, Status};
 use super::kv::{mismatch, propose};
 use super::permissions::Request;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, Usage};
-use quorate_kv::{self as kv, Op, Response};
+use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep, Stage, Usage};
+use quorate_kv::{self as kv, Op, Response, Revision};
 use std::sync::Arc;
 
 /// The keyspace of one request. Every method does nothing for a caller that has none.
@@ -29,15 +35,24 @@ impl Scope {
     }
 }
 
+/// Keyspaces with the space that each one uses, and the state of their cluster.
+pub struct Listing {
+    /// Ordered by name.
+    pub keyspaces: Vec<(Arc<Keyspace>, Usage)>,
+    /// The ID of the cluster.
+    pub cluster_id: u64,
+    /// The store's revision after the keyspaces were read.
+    pub revision: Revision,
+    /// The moves that are filling a keyspace of this cluster.
+    pub inbound_moves: Vec<u64>,
+}
+
 impl Call<'_> {
-    /// Returns the keyspace with this name, or all keyspaces, with the space that each one uses.
-    pub async fn keyspaces(
-        self,
-        name: Option<&str>,
-    ) -> Result<Vec<(Arc<Keyspace>, Usage)>, Status> {
+    /// Lists the keyspace with this name, or all keyspaces.
+    pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
         let _room = self.enter(Request::KeyspaceListing).await?;
         let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
-        let table = reader.keyspaces();
+        let (table, cluster_id) = (reader.keyspaces(), self.client.service.member().cluster_id);
         let keyspaces = match name {
             None => Vec::from_iter(table.all().cloned()),
             Some(name) => Vec::from_iter(table.get(name).cloned()),
@@ -46,13 +61,37 @@ impl Call<'_> {
             let measured = keyspaces
                 .iter()
                 .map(|it| (Arc::clone(it), reader.usage(it)));
-            Ok(measured.collect())
+            let filling = table
+                .moving()
+                .filter(|it| matches!(it.stage, Stage::Filling { .. }));
+            Ok(Listing {
+                keyspaces: measured.collect(),
+                cluster_id,
+                revision: reader.revision(),
+                inbound_moves: filling.map(|it| it.arrived_by).collect(),
+            })
         };
         self.client.offload(measure).await
     }
 
     /// Creates, changes or removes a keyspace, and returns it.
     pub async fn change_keyspace(self, op: KeyspaceOp) -> Result<Arc<Keyspace>, Status> {
+        self.manage_keyspace(op, || Ok(())).await
+    }
+
+    /// Returns the error for an invalid change, unless the caller may change no keyspace at all.
+    pub(crate) async fn invalid_change(self, why: impl std::fmt::Display) -> Status {
+        let entered = self.enter(Request::KeyspaceManagement).await;
+        let invalid = || Status::new(Code::InvalidArgument, format!("quorate: {why}"));
+        entered.err().unwrap_or_else(invalid)
+    }
+
+    /// `check` runs after the caller has been authorized.
+    async fn manage_keyspace(
+        self,
+        op: KeyspaceOp,
+        check: impl FnOnce() -> Result<(), Status>,
+    ) -> Result<Arc<Keyspace>, Status> {
         let _room = self.enter(Request::KeyspaceManagement).await?;
         op.validate().map_err(kv::Error::from)?;
         // A member of an older version cannot decode the command, and would stop.
@@ -64,17 +103,33 @@ impl Call<'_> {
         if level < FeatureLevel::KEYSPACES {
             return Err(kv::Error::from(KeyspaceError::Level(level)).into());
         }
-        let is_removal = matches!(op, KeyspaceOp::Remove { .. });
-        let keyspace = match propose(self.client, Op::Keyspace(op)).await?.1 {
+        check()?;
+        let keyspace = match propose(self.client, Op::Keyspace(op.clone())).await?.1 {
             Response::Keyspace(keyspace) => keyspace,
             other => return Err(mismatch(&other)),
         };
-        let (name, by) = (&*keyspace.name, &self.client.caller);
-        if is_removal {
-            tracing::info!(keyspace = name, %by, "removed a keyspace");
-        } else {
-            tracing::info!(keyspace = name, %by, settings = ?keyspace.settings, "saved a keyspace");
+        if let Some(done) = described(&op) {
+            let (name, by, settings) = (&*keyspace.name, &self.client.caller, &keyspace.settings);
+            tracing::info!(keyspace = name, %by, ?settings, "{done}");
         }
         Ok(keyspace)
     }
+}
+
+/// Returns the log message for a change. The pages of a move have none.
+fn described(op: &KeyspaceOp) -> Option<&'static str> {
+    Some(match op {
+        KeyspaceOp::Set { .. } => "saved a keyspace",
+        KeyspaceOp::Remove { .. } => "removed a keyspace",
+        KeyspaceOp::Compact { .. } => return None,
+        KeyspaceOp::Move { step, .. } => match **step {
+            MoveStep::Prepare { .. } => "started to move a keyspace to this cluster",
+            MoveStep::Import { .. } => return None,
+            MoveStep::Freeze => "froze a keyspace to move it",
+            MoveStep::Thaw => "thawed a keyspace",
+            MoveStep::Seal { .. } => "moved a keyspace to another cluster",
+            MoveStep::Activate => "activated a keyspace that has moved to this cluster",
+            MoveStep::Discard => "canceled the move of a keyspace to this cluster",
+        },
+    })
 }

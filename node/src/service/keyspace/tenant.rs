@@ -4,6 +4,7 @@
 //! connections gains nothing.
 
 use super::Scope;
+use super::departures::Connections;
 use super::rate::{Bucket, WAIT_NS_MAX};
 use crate::service::call::{Client, LONG_ANSWERS_MAX, Service};
 use crate::service::errors::{self, Status};
@@ -35,6 +36,7 @@ pub(in crate::service) struct Tenant {
     /// The bytes that its connections hold of each memory budget.
     held: [Arc<AtomicUsize>; 4],
     pub(in crate::service) long_answers: Arc<Semaphore>,
+    pub(super) connections: Connections,
     requests_total: IntCounter,
     throttled_total: IntCounter,
 }
@@ -89,6 +91,8 @@ impl Client {
             _ => self.service.tenant(&keyspace),
         };
         if self.is_metered && self.tenant.set(Arc::clone(&tenant)).is_ok() {
+            tenant.connections.add(self);
+            self.service.follow_departures();
             let shares = [&self.received, &self.unsent, &self.watching, &self.events];
             for (share, held) in shares.into_iter().zip(&tenant.held) {
                 share.join(held);
@@ -228,16 +232,24 @@ impl Service {
             pending_bytes: AtomicU64::new(0),
             held: Default::default(),
             long_answers: Arc::new(Semaphore::new(LONG_ANSWERS_MAX)),
+            connections: Connections::default(),
             requests_total: metrics.keyspace_requests.with_label_values(&label),
             throttled_total: metrics.keyspace_throttled.with_label_values(&label),
         });
-        tenants.insert(Arc::clone(&keyspace.name), Arc::clone(&tenant));
+        if let Some(earlier) = tenants.insert(Arc::clone(&keyspace.name), Arc::clone(&tenant)) {
+            earlier.connections.dismiss();
+        }
         tenant
     }
 
-    fn forget_removed(&self, tenants: &mut BTreeMap<Arc<str>, Arc<Tenant>>, table: &Keyspaces) {
+    pub(super) fn forget_removed(
+        &self,
+        tenants: &mut BTreeMap<Arc<str>, Arc<Tenant>>,
+        table: &Keyspaces,
+    ) {
         let metrics = &self.metrics.server;
-        for (name, _) in tenants.extract_if(.., |name, _| table.get(name).is_none()) {
+        for (name, tenant) in tenants.extract_if(.., |name, it| table.has_removed(name, it.id)) {
+            tenant.connections.dismiss();
             // Both series exist, because they were created with the tenant.
             let _ = metrics.keyspace_requests.remove_label_values(&[&*name]);
             let _ = metrics.keyspace_throttled.remove_label_values(&[&*name]);

@@ -231,7 +231,7 @@ fn dispatch_next(
     cursor: &mut Cursor,
     held: &mut HeldEvents,
 ) -> Result<bool, kv::Error> {
-    if !cursor.advance() {
+    if !cursor.advance(Revision(i64::MAX)) {
         return Ok(false);
     }
     let (revision, mut collected) = (cursor.revision(), Collected::read(cursor)?);

@@ -10,8 +10,10 @@ use super::types::{EventList, NO_WATCHER, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::errors::Status;
 use bytes::Bytes;
+use quorate_kv::keyspace::Keyspace;
 use quorate_kv::{Event, Interval, Revision};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 /// The memory of a watcher and its group, besides the keys.
@@ -40,8 +42,8 @@ pub struct Stream {
     held: Held,
     /// When it last reported progress unasked.
     reported_ms: u64,
-    /// The ID of its client's keyspace.
-    keyspace: Option<u64>,
+    /// Its client's keyspace when the stream was admitted.
+    keyspace: Option<Arc<Keyspace>>,
 }
 
 impl Stream {
@@ -77,6 +79,8 @@ pub struct Hub {
     asking: BTreeMap<u64, Revision>,
     /// Streams that have something to do since [`Hub::take_wakers`].
     touched: BTreeSet<u64>,
+    /// Whether a stream has a keyspace that [`Hub::check_keyspaces`] has not checked.
+    has_unchecked: bool,
     /// Of streams and watchers; never used twice.
     last_number: u64,
 }
@@ -112,16 +116,40 @@ impl Hub {
         ]
     }
 
-    pub fn set_keyspace(&mut self, stream: u64, keyspace: Option<u64>) {
-        self.stream(stream).keyspace = keyspace;
+    pub fn set_keyspace(&mut self, stream: u64, keyspace: &Arc<Keyspace>) {
+        self.stream(stream)
+            .keyspace
+            .get_or_insert_with(|| Arc::clone(keyspace));
+        self.has_unchecked = true;
+    }
+
+    /// Ends the streams whose keyspace fails a check. `None` from the check repeats it next time.
+    pub fn check_keyspaces(
+        &mut self,
+        have_changed: bool,
+        check: impl Fn(&Keyspace) -> Option<Result<(), Status>>,
+    ) {
+        if !std::mem::take(&mut self.has_unchecked) && !have_changed {
+            return;
+        }
+        for (number, stream) in &mut self.streams {
+            match stream.keyspace.as_deref().map(&check) {
+                Some(Some(Err(error))) => {
+                    stream.outbox.error.get_or_insert(error);
+                    self.touched.insert(*number);
+                }
+                Some(None) => self.has_unchecked = true,
+                Some(Some(Ok(()))) | None => {}
+            }
+        }
     }
 
     /// Returns the number of watchers by keyspace ID.
     pub fn watchers_by_keyspace(&self) -> BTreeMap<u64, u64> {
         let mut counts = BTreeMap::new();
         for stream in self.streams.values() {
-            if let Some(id) = stream.keyspace {
-                *counts.entry(id).or_default() += stream.ids.len() as u64;
+            if let Some(keyspace) = &stream.keyspace {
+                *counts.entry(keyspace.id).or_default() += stream.ids.len() as u64;
             }
         }
         counts

@@ -29,7 +29,7 @@ pub fn read(
             cursor.skip_to(key, to);
         }
         let before = cursor.revision();
-        if before >= to || revisions == REPLAY_REVISIONS_MAX || !cursor.advance() {
+        if revisions == REPLAY_REVISIONS_MAX || !cursor.advance(to) {
             break;
         }
         let (found, found_bytes) = wanted(&cursor, watch, bytes_max - bytes)?;

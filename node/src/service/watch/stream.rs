@@ -12,10 +12,9 @@ use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Code, Status};
-use crate::service::keyspace::Scope;
+use crate::service::keyspace::{Scope, check_stream};
 use crate::service::permissions::Request;
 use quorate_base::env::threads::spawn;
-use quorate_kv::keyspace::Serving;
 use quorate_kv::{self as kv, Reader, Revision};
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
@@ -47,7 +46,9 @@ pub struct WatchStream {
 impl Call<'_> {
     /// Opens a stream with one watcher; fails unless the caller may read its keys.
     pub async fn watch_one(self, watch: Watch) -> Result<WatchStream, Status> {
-        self.enter(Request::Watch(&watch.interval)).await?;
+        let entered = self.enter(Request::Watch(&watch.interval)).await?;
+        entered.scope.check_owned(&watch.interval)?;
+        drop(entered);
         let stream = self.watch()?;
         stream.create(watch).await?;
         Ok(stream)
@@ -134,15 +135,15 @@ impl WatchStream {
         if id(self.scope.get_or_init(|| scope.clone())) != id(&scope) {
             return Err(errors::KEYSPACE_CHANGED);
         }
-        if scope.keyspace().is_none() {
+        let Some(first) = self.scope.get().and_then(Scope::keyspace) else {
             return Ok(());
-        }
+        };
         if client.is_metered {
             scope.admit_request().await?;
         }
         scope.inbound(watch);
         client.authorize(&*client.service.reader()?, Request::Watch(&watch.interval))?;
-        (client.service.hub.lock()).set_keyspace(self.number, id(&scope));
+        (client.service.hub.lock()).set_keyspace(self.number, first);
         Ok(())
     }
 
@@ -153,13 +154,9 @@ impl WatchStream {
             return Ok(reader);
         };
         let current = reader.keyspace_of(self.client.credentials.as_ref());
-        let current = current
-            .filter(|it| it.id == own.id)
-            .ok_or(errors::KEYSPACE_CHANGED)?;
-        match current.settings.serving {
-            Serving::Active => Ok(Arc::new(reader.confined_to(current))),
-            Serving::Suspended => Err(errors::KEYSPACE_SUSPENDED),
-        }
+        check_stream(own, current.as_deref())?;
+        let current = current.ok_or(errors::KEYSPACE_CHANGED)?;
+        Ok(Arc::new(reader.confined_to(current)))
     }
 
     /// Ends a watcher, if there is one of this ID.

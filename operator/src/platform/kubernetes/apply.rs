@@ -57,7 +57,12 @@ where
 }
 
 /// Deletes the object of that UID; another one in its place, or none, is left as it is.
-async fn delete<K>(api: &Api<K>, name: &str, uid: &str, params: DeleteParams) -> Result<(), Error>
+pub(super) async fn delete<K>(
+    api: &Api<K>,
+    name: &str,
+    uid: &str,
+    params: DeleteParams,
+) -> Result<(), Error>
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
 {

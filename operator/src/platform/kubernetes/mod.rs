@@ -9,6 +9,7 @@
 //! | supporting objects | `objects/`, one file per kind, compared by `drift.rs` |
 //! | certificates | Secrets, `tls/` |
 //! | backup verification | the CronJob `<name>-verify`, `verification.rs` |
+//! | keyspaces | `KvKeyspace` resources, which have passes of their own, `keyspace/` |
 //! | time | the API server's clock, `clock.rs` |
 //! | member calls | the admin service on the pod's address, `platform/members.rs` |
 //!
@@ -28,6 +29,7 @@ mod containers;
 mod crashes;
 mod drift;
 pub mod events;
+pub mod keyspace;
 mod lives;
 mod missing;
 mod names;

@@ -91,6 +91,14 @@ impl Names {
         selector_text(&self.selector())
     }
 
+    /// The labels that select the pods which serve clients: the voters of this epoch.
+    pub fn voter_selector(&self, epoch: u64) -> BTreeMap<String, String> {
+        let mut selector = self.selector();
+        selector.insert(LABEL_ROLE.to_owned(), "voter".to_owned());
+        selector.insert(LABEL_EPOCH.to_owned(), epoch.to_string());
+        selector
+    }
+
     /// The labels that select the pods of [`Self::verify`], and no member.
     pub fn verify_selector(&self) -> BTreeMap<String, String> {
         owned(&[

@@ -9,7 +9,7 @@ use futures_util::future::{join_all, join4};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::ListParams;
 use kube::core::DynamicObject;
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Client, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -87,7 +87,7 @@ impl Kubernetes {
         let storage = &cluster.spec.storage;
         let volumes = self.volumes(&live.names, storage, &claims, &slots).await;
         let observed = Observed {
-            object: object_view(&cluster, left),
+            object: object_view(&cluster, left, self.blocking_keyspaces(&cluster).await),
             record,
             slots,
             volumes,
@@ -122,7 +122,7 @@ impl Kubernetes {
         }
     }
 
-    fn names(&self, object: &KvCluster) -> Names {
+    pub(super) fn names(&self, object: &KvCluster) -> Names {
         Names {
             namespace: self.namespace.clone(),
             cluster: self.name.clone(),
@@ -367,7 +367,7 @@ impl Kubernetes {
             Ok(copies) => rendered.extend(copies),
             Err(why) => return Seen::Unknown(why),
         }
-        live.around = match self.read_objects(&rendered).await {
+        live.around = match read_objects(&self.client, &self.namespace, &rendered).await {
             Ok(around) => around,
             Err(error) => return Seen::Unknown(error.to_string()),
         };
@@ -384,29 +384,6 @@ impl Kubernetes {
         live.rendered = rendered;
         live.rendered_set = Some(set);
         Seen::Known(due)
-    }
-
-    pub(super) async fn read_objects(
-        &self,
-        rendered: &[Object],
-    ) -> Result<BTreeMap<String, Value>, Error> {
-        let reads = rendered.iter().map(|object| async move {
-            let api: Api<DynamicObject> =
-                Api::namespaced_with(self.client.clone(), &self.namespace, &object.resource);
-            let doing = format!("{} cannot be read", object.id);
-            let live = call(&doing, api.get_opt(&object.name)).await?;
-            Ok::<_, Error>((object.id.clone(), live))
-        });
-        let mut found = BTreeMap::new();
-        for read in join_all(reads).await {
-            let (id, live) = read?;
-            if let Some(live) = live {
-                let live = serde_json::to_value(&live)
-                    .map_err(|error| Error::Unreadable(format!("{id}: {error}")))?;
-                found.insert(id, live);
-            }
-        }
-        Ok(found)
     }
 
     /// What differs of the objects around the set, in the order of rendering.
@@ -450,6 +427,31 @@ impl Kubernetes {
         let untouched = spec("template") && spec("updateStrategy");
         !(same_spec && same_template && untouched)
     }
+}
+
+/// Returns the live counterparts of rendered objects, by ID.
+pub(super) async fn read_objects(
+    client: &Client,
+    namespace: &str,
+    rendered: &[Object],
+) -> Result<BTreeMap<String, Value>, Error> {
+    let reads = rendered.iter().map(|object| async move {
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(client.clone(), namespace, &object.resource);
+        let doing = format!("{} cannot be read", object.id);
+        let live = call(&doing, api.get_opt(&object.name)).await?;
+        Ok::<_, Error>((object.id.clone(), live))
+    });
+    let mut found = BTreeMap::new();
+    for read in join_all(reads).await {
+        let (id, live) = read?;
+        if let Some(live) = live {
+            let live = serde_json::to_value(&live)
+                .map_err(|error| Error::Unreadable(format!("{id}: {error}")))?;
+            found.insert(id, live);
+        }
+    }
+    Ok(found)
 }
 
 /// The budget is to be there and is not as rendered; what could not be read counts as due.
@@ -516,7 +518,7 @@ fn voters(membership: &Seen<MembershipView>, stored: &crate::crd::KvClusterStatu
     }
 }
 
-fn object_view(object: &KvCluster, left: bool) -> ObjectView {
+fn object_view(object: &KvCluster, left: bool, keyspaces: Seen<Vec<String>>) -> ObjectView {
     let deleting = object.metadata.deletion_timestamp.is_some();
     let orphans = object.finalizers().iter().any(|name| name == "orphan");
     ObjectView {
@@ -528,6 +530,7 @@ fn object_view(object: &KvCluster, left: bool) -> ObjectView {
         // The garbage collector takes its finalizer off once it has let go of everything.
         orphans: deleting && (orphans || left),
         finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
+        keyspaces,
         requests_stay: false,
         unreadable: None,
     }

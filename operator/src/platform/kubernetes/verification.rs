@@ -13,6 +13,7 @@ use super::access::call;
 use super::apply::is_ours;
 use super::names::{Names, selector_text};
 use super::objects::{self, Inputs};
+use super::observe::read_objects;
 use super::platform::{Kubernetes, LiveObjects};
 use crate::crd::{KvCluster, VerificationStatus};
 use crate::ids::UnixMs;
@@ -51,7 +52,7 @@ impl Kubernetes {
             Ok(rendered) => rendered,
             Err(why) => return Seen::Unknown(why),
         };
-        match self.read_objects(&rendered).await {
+        match read_objects(&self.client, &self.namespace, &rendered).await {
             Ok(found) => live.around.extend(found),
             Err(error @ Error::Forbidden(_)) => return Seen::Known(forbidden(&error, is_wanted)),
             Err(error) => return Seen::Unknown(error.to_string()),

@@ -34,7 +34,7 @@ use crate::platform::io::now;
 use crate::platform::members::{Addresses as _, Members};
 
 /// The client port of slot 0 when nothing else is asked for.
-const BASE_PORT_DEFAULT: u16 = 2379;
+pub(super) const BASE_PORT_DEFAULT: u16 = 2379;
 
 /// What to run and where.
 #[derive(Clone, Debug)]
@@ -81,7 +81,12 @@ impl Local {
     /// [`Error::Manifest`] without any good manifest; [`Error::InUse`]; [`Error::Foreign`] when the
     /// directory is of another cluster or port; and whatever cannot be read or written.
     pub fn open(options: Options) -> Result<Local, Error> {
-        let manifest = Manifest::read(&options.manifest);
+        Local::open_named(options, None)
+    }
+
+    /// With a name, the manifest may have other clusters too.
+    pub(super) fn open_named(options: Options, name: Option<&str>) -> Result<Local, Error> {
+        let manifest = Manifest::read(&options.manifest, name);
         let dir = match (&options.data_dir, &manifest.content) {
             (Some(dir), _) => dir.clone(),
             (None, Ok(cluster)) => Path::new(".quorate").join(name_of(cluster)),
@@ -103,8 +108,8 @@ impl Local {
             state.base_port = base_port;
         }
         let ports = ports(&state, options.base_port, &dir)?;
-        let cluster =
-            manifest::parse(&options.manifest, &state.manifest).map_err(|why| Error::Damaged {
+        let cluster = manifest::parse(&options.manifest, &state.manifest, Some(&state.name))
+            .map_err(|why| Error::Damaged {
                 path: dir.join("state.json"),
                 why,
             })?;

@@ -19,6 +19,8 @@ const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct Manifest {
     path: PathBuf,
+    /// The cluster to read, if the file has several.
+    name: Option<String>,
     stamp: Option<Stamp>,
     pub text: String,
     /// What it says, or why it cannot be used: file, line, field, remedy.
@@ -34,10 +36,11 @@ struct Stamp {
 }
 
 impl Manifest {
-    pub fn read(path: &Path) -> Manifest {
+    pub fn read(path: &Path, name: Option<&str>) -> Manifest {
         let content = Err(String::new());
         let mut manifest = Manifest {
             path: path.to_owned(),
+            name: name.map(str::to_owned),
             stamp: None,
             text: String::new(),
             content,
@@ -69,7 +72,7 @@ impl Manifest {
         });
         match text {
             Ok(text) => {
-                self.content = parse(&self.path, &text);
+                self.content = parse(&self.path, &text, self.name.as_deref());
                 self.text = text;
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -91,8 +94,8 @@ fn stamp(path: &Path) -> Option<Stamp> {
     })
 }
 
-pub(super) fn parse(path: &Path, text: &str) -> Result<KvCluster, String> {
-    let parsed = crate::manifest::parse(&path.display().to_string(), text);
+pub(super) fn parse(path: &Path, text: &str, name: Option<&str>) -> Result<KvCluster, String> {
+    let parsed = crate::manifest::parse_named(&path.display().to_string(), text, name);
     let mut cluster = parsed.map_err(|error| error.to_string())?;
     // Local members always run this binary, so a manifest of an earlier release selects it too.
     let numbers = |it: &str| {
@@ -119,7 +122,7 @@ mod tests {
                 "{{apiVersion: quorate.dev/v1alpha1, kind: KvCluster, metadata: {{name: a}}, \
                  spec: {{version: {wanted}}}}}"
             );
-            parse(Path::new("a.yaml"), &text)
+            parse(Path::new("a.yaml"), &text, None)
                 .expect("valid")
                 .spec
                 .version
@@ -136,7 +139,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cluster.yaml");
         fs::write(&path, GOOD).unwrap();
-        let mut manifest = Manifest::read(&path);
+        let mut manifest = Manifest::read(&path, None);
         assert_eq!(manifest.content.as_ref().unwrap().spec.replicas, 3);
         assert!(!manifest.refresh());
         fs::write(&path, GOOD.replace('3', "many")).unwrap();

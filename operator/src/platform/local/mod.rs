@@ -9,7 +9,8 @@
 //! | member calls | the admin service on loopback, `platform/members.rs` |
 //!
 //! `cluster.rs` combines these parts, `platform.rs` observes them and applies steps, and `run.rs`
-//! is the reconcile loop. If the operator is killed, its children keep running and the next
+//! is the reconcile loop. `pool.rs` runs several clusters, and `keyspaces.rs` their keyspaces.
+//! If the operator is killed, its children keep running and the next
 //! operator adopts them. On a graceful shutdown, it stops them in order. Assumes Linux (`/proc`).
 //!
 //! ```text
@@ -26,10 +27,12 @@
 mod built_in;
 mod cluster;
 mod files;
+mod keyspaces;
 mod life;
 mod lock;
 mod manifest;
 mod platform;
+mod pool;
 mod ports;
 mod process;
 mod run;
@@ -44,6 +47,8 @@ use super::members;
 
 pub use built_in::built_in_manifest;
 pub use cluster::{Local, Options};
+pub use keyspaces::KeyspaceProgress;
+pub use pool::Pool;
 pub(crate) use ports::Ports;
 pub use run::{Ended, Progress, Report, Until, run};
 

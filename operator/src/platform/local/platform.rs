@@ -274,6 +274,7 @@ impl Platform for Local {
             deleting: false,
             orphans: false,
             finalizer: true,
+            keyspaces: Seen::Known(Vec::new()),
             requests_stay: true,
             unreadable: self.unreadable.clone(),
         };

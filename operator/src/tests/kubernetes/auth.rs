@@ -15,7 +15,7 @@ fn delete(around: &Around, secret: &str) {
     around.api.store().objects.remove(&path);
 }
 
-fn set_password(around: &Around, secret: &str, password: &str) {
+pub(super) fn set_password(around: &Around, secret: &str, password: &str) {
     delete(around, secret);
     let data = json!({"password": ByteString(password.into())});
     let secret =
@@ -23,7 +23,7 @@ fn set_password(around: &Around, secret: &str, password: &str) {
     make(&mut around.api.store(), "secrets", secret);
 }
 
-fn enable(around: &Around) {
+pub(super) fn enable(around: &Around) {
     let auth = json!({"enabled": true, "rootSecretName": "root"});
     edit(around, &json!({"spec": {"auth": auth}}));
 }

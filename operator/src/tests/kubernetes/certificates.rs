@@ -23,7 +23,7 @@ fn peers_only() -> Value {
 }
 
 /// One entry of a Secret.
-fn entry(store: &Store, secret: &str, key: &str) -> Vec<u8> {
+pub(super) fn entry(store: &Store, secret: &str, key: &str) -> Vec<u8> {
     let secrets = store.all("secrets");
     let value = secrets[secret]["data"][key].clone();
     let bytes: k8s_openapi::ByteString = serde_json::from_value(value).expect("base64");

@@ -9,6 +9,7 @@ mod certificates;
 mod clocks;
 mod hazards;
 mod histories;
+mod keyspaces;
 mod marks;
 mod objects;
 mod orphans;

@@ -231,9 +231,11 @@ async fn cluster_scales_to_any_size() {
 }
 
 /// The calls the operator may make: the table of its role.
-const ALLOWED: &[(&str, &[&str])] = &[
+pub(super) const ALLOWED: &[(&str, &[&str])] = &[
     ("kvclusters", &["get", "list", "watch", "patch"]),
     ("kvclusters/status", &["get", "update", "patch"]),
+    ("kvkeyspaces", &["get", "list", "watch", "patch"]),
+    ("kvkeyspaces/status", &["get", "update", "patch"]),
     (
         "statefulsets",
         &["get", "list", "create", "patch", "delete"],

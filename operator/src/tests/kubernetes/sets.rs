@@ -13,6 +13,7 @@ use quorate_api::admin::v1 as pb;
 use quorate_api::admin::v1::admin_server::{Admin, AdminServer};
 use quorate_api::admin::v1::change_response::Outcome;
 use quorate_api::backup::v1::State as BackupState;
+use quorate_api::keyspace::v1 as keyspace_pb;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
@@ -103,6 +104,8 @@ pub struct Group {
     pub ahead_s: BTreeMap<u8, i64>,
     /// The users and roles that it was last told to have.
     pub auth: Option<pb::DeclareAuthRequest>,
+    /// The keyspaces, by name.
+    pub keyspaces: BTreeMap<String, keyspace_pb::Keyspace>,
     /// What every member reports about the archive.
     pub backup: Option<BackupState>,
     /// The last revision in the archive, or `None` if it is empty.
@@ -206,6 +209,13 @@ impl Group {
         let stays = *left > 0;
         *left = left.saturating_sub(1);
         stays
+    }
+
+    fn expect_keyspace(&self, name: &str, generation: u64) -> Result<(), Status> {
+        match self.keyspaces.get(name).map_or(0, |it| it.generation) == generation {
+            true => Ok(()),
+            false => Err(Status::aborted("the keyspace has changed")),
+        }
     }
 
     fn change(&mut self, expected: u64) -> Result<(), Outcome> {
@@ -617,6 +627,64 @@ impl Admin for Node {
 
     async fn brief(&self, _: Request<pb::BriefRequest>) -> Answer<pb::BriefResponse> {
         Ok(Response::new(pb::BriefResponse {}))
+    }
+
+    async fn list_keyspaces(
+        &self,
+        request: Request<keyspace_pb::ListRequest>,
+    ) -> Answer<keyspace_pb::ListResponse> {
+        let found = (self.quorum()?.keyspaces.get(&request.get_ref().name)).cloned();
+        let keyspaces = Vec::from_iter(found);
+        Ok(Response::new(keyspace_pb::ListResponse {
+            keyspaces,
+            ..Default::default()
+        }))
+    }
+
+    async fn set_keyspace(
+        &self,
+        request: Request<keyspace_pb::SetRequest>,
+    ) -> Answer<keyspace_pb::SetResponse> {
+        self.faulty(|| {
+            let (mut group, request) = (self.quorum()?, request.into_inner());
+            group.expect_keyspace(&request.name, request.generation)?;
+            let stored = group.keyspaces.entry(request.name.clone()).or_default();
+            let generation = request.generation + 1;
+            (stored.name, stored.generation) = (request.name, generation);
+            stored.settings = request.settings;
+            match request.routes {
+                Some(it) if it.commit => (stored.routes, stored.next_routes) = (it.routes, None),
+                Some(it) => stored.next_routes = it.routes,
+                None => {}
+            }
+            Ok(Response::new(keyspace_pb::SetResponse { generation }))
+        })
+    }
+
+    async fn remove_keyspace(
+        &self,
+        request: Request<keyspace_pb::RemoveRequest>,
+    ) -> Answer<keyspace_pb::RemoveResponse> {
+        self.faulty(|| {
+            let (mut group, request) = (self.quorum()?, request.into_inner());
+            group.expect_keyspace(&request.name, request.generation)?;
+            group.keyspaces.remove(&request.name);
+            Ok(Response::new(keyspace_pb::RemoveResponse {}))
+        })
+    }
+
+    async fn export_keyspace(
+        &self,
+        _: Request<keyspace_pb::ExportRequest>,
+    ) -> Answer<keyspace_pb::ExportResponse> {
+        Err(Status::failed_precondition("these tests have one cluster"))
+    }
+
+    async fn move_keyspace(
+        &self,
+        _: Request<keyspace_pb::MoveRequest>,
+    ) -> Answer<keyspace_pb::MoveResponse> {
+        Err(Status::failed_precondition("these tests have one cluster"))
     }
 
     async fn declare_auth(

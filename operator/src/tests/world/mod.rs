@@ -473,6 +473,7 @@ impl World {
             deleting: self.deleting,
             orphans: false,
             finalizer: self.finalizer,
+            keyspaces: Seen::Known(Vec::new()),
             requests_stay: self.requests_stay,
             unreadable: None,
         }

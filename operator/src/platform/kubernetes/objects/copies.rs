@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{Object, absent, present};
-use crate::crd::{ClientSecretFormat, ClientSecretSpec};
+use crate::crd::{ClientSecretFormat, ClientSecretSpec, NO_KAMAJI};
 use crate::platform::kubernetes::names::Names;
 
 /// Annotation of the Secret that is copied: the names of its copies. Secrets are never listed, so
@@ -19,19 +20,20 @@ pub struct Credentials<'a> {
     pub bundle: &'a [u8],
     pub leaf: &'a [u8],
     pub key: &'a [u8],
-    /// The bundle with the authority that signs in first place, and its key.
-    pub signer: (&'a [u8], &'a [u8]),
+    /// The bundle with the authority that signs in first place, and its key. A tenant has none.
+    pub signer: Option<(&'a [u8], &'a [u8])>,
 }
 
 pub fn copies(
-    names: &Names,
+    metadata: impl Fn(String) -> ObjectMeta,
     spec: &ClientSecretSpec,
     from: &Credentials,
 ) -> Result<Vec<Object>, String> {
     let pair = [("tls.crt", from.leaf), ("tls.key", from.key)];
     let contents = match spec.format {
         ClientSecretFormat::Kamaji => {
-            vec![[[("ca.crt", from.signer.0), ("ca.key", from.signer.1)], pair].concat()]
+            let (bundle, key) = from.signer.ok_or(NO_KAMAJI)?;
+            vec![[[("ca.crt", bundle), ("ca.key", key)], pair].concat()]
         }
         ClientSecretFormat::HyperShift => vec![vec![
             ("etcd-client-ca.crt", from.bundle),
@@ -44,7 +46,7 @@ pub fn copies(
     let secret = |(name, entries): (String, Vec<(&str, &[u8])>)| {
         let entry = |(key, pem): (&str, &[u8])| (key.to_owned(), ByteString(pem.to_vec()));
         let mut secret = Secret {
-            metadata: names.metadata(name.clone()),
+            metadata: metadata(name.clone()),
             data: Some(entries.into_iter().map(entry).collect()),
             ..Secret::default()
         };

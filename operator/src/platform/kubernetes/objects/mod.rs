@@ -11,6 +11,7 @@ mod budget;
 mod config;
 pub mod copies;
 mod issuer;
+pub mod keyspace;
 mod pod;
 mod policy;
 mod services;

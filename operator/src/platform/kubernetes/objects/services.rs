@@ -4,11 +4,11 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::super::names::{LABEL_EPOCH, LABEL_ROLE, PORT_ADMIN, PORT_CLIENT, PORT_PEER};
+use super::super::names::{PORT_ADMIN, PORT_CLIENT, PORT_PEER};
 use super::{Inputs, Object, present};
 use crate::crd::{IpFamilyPolicy, ServiceType, TrafficPolicy};
 
-fn port(name: &str, number: u16) -> ServicePort {
+pub(super) fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
         port: i32::from(number),
@@ -45,9 +45,6 @@ pub(super) fn peers(inputs: &Inputs) -> Result<Object, String> {
 pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
     let names = inputs.names;
     let wanted = &inputs.spec.service;
-    let mut selector = names.selector();
-    selector.insert(LABEL_ROLE.to_owned(), "voter".to_owned());
-    selector.insert(LABEL_EPOCH.to_owned(), inputs.epoch.to_string());
     let type_ = match wanted.type_ {
         ServiceType::ClusterIP => "ClusterIP",
         ServiceType::NodePort => "NodePort",
@@ -74,7 +71,7 @@ pub(super) fn client(inputs: &Inputs) -> Result<Object, String> {
         },
         spec: Some(ServiceSpec {
             type_: Some(type_.to_owned()),
-            selector: Some(selector),
+            selector: Some(names.voter_selector(inputs.epoch)),
             ports: Some(vec![ServicePort {
                 node_port: wanted.node_port,
                 ..port("client", PORT_CLIENT)

@@ -116,6 +116,7 @@ fn inputs_digest(inputs: &Inputs) -> Result<String, String> {
     if let Some(Value::Object(client)) = spec.pointer_mut("/tls/client") {
         client.remove("plaintext");
         client.remove("extraNames");
+        client.remove("authoritySecretName");
     }
     // These change no pod either. The first release stored all but the first in its objects.
     if let Some(Value::Object(backup)) = spec.get_mut("backup") {

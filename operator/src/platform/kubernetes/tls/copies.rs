@@ -54,7 +54,7 @@ impl Kubernetes {
         let others = String::from_utf8_lossy(bundle).replace(&signer.certificate_pem, "");
         let signer_first = signer.certificate_pem.clone() + &others;
         let signer_key = sec1_pem(&signer.key_pem).unwrap_or_else(|| signer.key_pem.clone());
-        let signer = (signer_first.as_bytes(), signer_key.as_bytes());
+        let signer = Some((signer_first.as_bytes(), signer_key.as_bytes()));
         let from = Credentials {
             bundle,
             leaf,
@@ -63,7 +63,7 @@ impl Kubernetes {
         };
         let mut objects = ledger(names, credentials_name(names), &wanted, &surplus)?;
         for spec in specs {
-            objects.extend(copies(names, spec, &from)?);
+            objects.extend(copies(|name| names.metadata(name), spec, &from)?);
         }
         Ok(objects)
     }

@@ -14,6 +14,7 @@ use super::super::access::call;
 use super::super::apply::{merge, post};
 use super::super::names::Names;
 use super::super::platform::{Kubernetes, Observation};
+use super::pool::extra_names;
 use super::store::{CURRENT, GRACE, Managed, NEXT, PHASE, REPLACED, SINCE, TOKEN, annotation};
 use super::view::{CLIENT_GRACE_S, holder};
 use super::{BUNDLE, KEY, LEAF, authority_name, cluster_names, credentials_name, leaf_name};
@@ -21,6 +22,7 @@ use crate::certificates::{
     Asked, Authority, Holder, IssueError, Issued, Phase, Signer, Step, Trust, Use,
 };
 use crate::crd::{ANNOTATION_ROTATE_CERTIFICATES, KvCluster, TlsSpec};
+use crate::observed::AuthView;
 use crate::quantity::duration_ms;
 use kube::ResourceExt as _;
 
@@ -80,13 +82,11 @@ impl Kubernetes {
         };
         match step {
             Step::CreateAuthority | Step::CreateNext => {
-                let shown = cluster_names(names);
-                let life_s = life_s.saturating_mul(AUTHORITY_LEAVES);
-                let made = Authority::create(&shown, of, now_s, life_s).map_err(refused)?;
+                let made = self.new_authority(observation, (of, kept), life_s).await?;
                 let change = match step {
-                    Step::CreateNext => Change::default().pair(NEXT, made.kept()),
+                    Step::CreateNext => Change::default().pair(NEXT, &made),
                     _ => {
-                        let first = Change::default().pair(CURRENT, made.kept());
+                        let first = Change::default().pair(CURRENT, &made);
                         phase(
                             in_place_of_another(first, cluster, of, now_s),
                             Phase::Stable,
@@ -121,7 +121,7 @@ impl Kubernetes {
                     Error::Conflict("there is no CA to sign the certificate".to_owned())
                 })?;
                 let life = (now_s, life_s);
-                let extra = &cluster.spec.tls.client.extra_names;
+                let extra = &extra_names(names, &cluster.spec.tls);
                 self.issue_leaf((names, extra), (of, kept), signer, life, asked.as_ref())
                     .await
             }
@@ -130,6 +130,27 @@ impl Kubernetes {
                 step.name()
             ))),
         }
+    }
+
+    async fn new_authority(
+        &self,
+        observation: &Observation,
+        (of, kept): (Use, &Managed),
+        leaf_life_s: i64,
+    ) -> Result<Issued, Error> {
+        let (names, now_s) = (&observation.live.names, observation.live.now_s);
+        let life_s = leaf_life_s.saturating_mul(AUTHORITY_LEAVES);
+        if let Some(shared) = &kept.shared {
+            // Authentication may still be off, and the pool's tenants would then be let in.
+            if let AuthView::PasswordMissing(_) = observation.observed.auth {
+                let why = "The shared CA is not trusted until spec.auth has its passwords";
+                return Err(Error::Refused(why.to_owned()));
+            }
+            let both = (shared, kept.current.as_ref());
+            return self.take_shared(names, both, now_s, life_s).await;
+        }
+        let made = Authority::create(&cluster_names(names), of, now_s, life_s);
+        Ok(made.map_err(refused)?.kept().clone())
     }
 
     async fn write_bundle(
@@ -223,7 +244,7 @@ fn with_request(change: Change, asked: Option<&Asked>) -> Change {
     }
 }
 
-fn life_s(spec: &TlsSpec, of: Use) -> i64 {
+pub(super) fn life_s(spec: &TlsSpec, of: Use) -> i64 {
     let duration = match of {
         Use::Peer => &spec.peer.duration,
         Use::Client => &spec.client.duration,

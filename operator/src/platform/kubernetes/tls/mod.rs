@@ -5,6 +5,7 @@
 //! | `<name>-peer-ca`, `<name>-client-ca` | the CA with its key, the next CA, the phase | the operator |
 //! | `<name>-peer-tls`, `<name>-client-tls` | bundle, leaf and key | members, as files |
 //! | `<name>-client-credentials` | the same for applications | applications |
+//! | that of `authoritySecretName` | the client CA of a pool (`pool.rs`) | the operator |
 //! | those of `spec.clientSecrets` | copies of it (`copies.rs`) | hosted control planes |
 //!
 //! `source.rs` chooses the Secret for each port, `store.rs` reads and parses Secrets, and
@@ -18,14 +19,17 @@
 mod copies;
 mod credentials;
 mod effect;
+mod pool;
 mod provided;
 mod source;
 mod store;
+mod tenant;
 mod view;
 
 pub(super) use credentials::AdminCredentials;
 pub(super) use source::{Source, volume_name};
 pub(super) use store::Secrets;
+pub(super) use tenant::TenantCredentials;
 pub(super) use view::{Around, view};
 
 use crate::certificates::{ClusterNames, Use};

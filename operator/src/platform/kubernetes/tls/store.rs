@@ -16,6 +16,7 @@ use super::super::Error;
 use super::super::access::call;
 use super::super::names::Names;
 use super::super::platform::Kubernetes;
+use super::pool::Shared;
 use super::source::Source;
 use super::{BUNDLE, authority_name, credentials_name, leaf_name, mode};
 use crate::certificates::{Authority, Issued, Phase, Use};
@@ -52,6 +53,8 @@ pub(super) struct Managed {
     pub(super) current: Option<Authority>,
     pub(super) next: Option<Authority>,
     pub(super) phase: Phase,
+    /// The CA of the cluster's pool, which `current` is or will become a copy of.
+    pub(super) shared: Option<Shared>,
 }
 
 impl Secrets {
@@ -114,7 +117,12 @@ impl Kubernetes {
                 Use::Client => mode == TlsMode::OperatorManaged,
             };
             if keeps {
-                secrets.managed.insert(of, self.read_kept(names, of).await?);
+                let mut kept = self.read_kept(names, of).await?;
+                if let (Use::Client, Some(name)) = (of, spec.client.authority_secret_name.clone()) {
+                    let secret = self.read_secret(&name).await?;
+                    kept.shared = Some(Shared { name, secret });
+                }
+                secrets.managed.insert(of, kept);
             }
             let is_provided = matches!(mode, TlsMode::Secret | TlsMode::CertManager);
             if is_provided && (of == Use::Client || secure) {
@@ -125,27 +133,39 @@ impl Kubernetes {
         Ok(secrets)
     }
 
+    /// Reads only the CAs, which is enough to call the members and to issue certificates.
+    pub(in super::super) async fn read_authorities(&self, names: &Names) -> Result<Secrets, Error> {
+        let mut secrets = Secrets::default();
+        for of in [Use::Peer, Use::Client] {
+            let secret = self.read_own(names, authority_name(names, of)).await?;
+            secrets
+                .managed
+                .insert(of, Managed::new(secret, None, None)?);
+        }
+        Ok(secrets)
+    }
+
     async fn read_kept(&self, names: &Names, of: Use) -> Result<Managed, Error> {
         let mut wanted = vec![authority_name(names, of), leaf_name(names, of)];
         if of == Use::Client {
             wanted.push(credentials_name(names));
         }
-        let reads = wanted.iter().map(|name| self.read_secret(name));
-        let mut found = Vec::new();
-        for (read, name) in join_all(reads).await.into_iter().zip(&wanted) {
-            let secret = read?;
-            let is_foreign = |secret: &Secret| !names.own(&secret.metadata);
-            if secret.as_ref().is_some_and(is_foreign) {
-                return Err(Error::Refused(format!(
-                    "Secret {name} exists and does not belong to this cluster. Remove or rename \
-                     it, or wait until the cluster that owns it is deleted"
-                )));
-            }
-            found.push(secret);
-        }
-        let mut found = found.into_iter();
+        let reads = wanted.into_iter().map(|name| self.read_own(names, name));
+        let found: Result<Vec<_>, Error> = join_all(reads).await.into_iter().collect();
+        let mut found = found?.into_iter();
         let (authority, leaf) = (found.next().flatten(), found.next().flatten());
         Managed::new(authority, leaf, found.next().flatten())
+    }
+
+    async fn read_own(&self, names: &Names, name: String) -> Result<Option<Secret>, Error> {
+        let secret = self.read_secret(&name).await?;
+        if secret.as_ref().is_some_and(|it| !names.own(&it.metadata)) {
+            return Err(Error::Refused(format!(
+                "Secret {name} exists and does not belong to this cluster. Remove or rename it, \
+                 or wait until the cluster that owns it is deleted"
+            )));
+        }
+        Ok(secret)
     }
 
     pub(in super::super) async fn read_delivered(
@@ -170,6 +190,28 @@ impl Kubernetes {
     }
 }
 
+/// Parses the CA under these keys of a Secret.
+pub(super) fn read_authority(
+    secret: Option<&Secret>,
+    (certificate, key): (&str, &str),
+) -> Result<Option<Authority>, Error> {
+    let Some(pem) = entry(secret, certificate) else {
+        return Ok(None);
+    };
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let kept = Issued {
+        certificate_pem: text(pem),
+        key_pem: text(entry(secret, key).unwrap_or_default()),
+    };
+    let authority = Authority::read(kept).map_err(|error| unreadable(secret, &error))?;
+    Ok(Some(authority))
+}
+
+fn unreadable(secret: Option<&Secret>, why: &dyn std::fmt::Display) -> Error {
+    let name = secret.map(|secret| secret.name_any()).unwrap_or_default();
+    Error::Unreadable(format!("Secret {name}: {why}"))
+}
+
 impl Managed {
     fn new(
         authority_secret: Option<Secret>,
@@ -177,29 +219,15 @@ impl Managed {
         credentials_secret: Option<Secret>,
     ) -> Result<Managed, Error> {
         let secret = authority_secret.as_ref();
-        let name = secret.map(|secret| secret.name_any()).unwrap_or_default();
-        let unreadable =
-            |why: &dyn std::fmt::Display| Error::Unreadable(format!("Secret {name}: {why}"));
-        let read = |(certificate, key): (&str, &str)| {
-            let Some(pem) = entry(secret, certificate) else {
-                return Ok(None);
-            };
-            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-            let kept = Issued {
-                certificate_pem: text(pem),
-                key_pem: text(entry(secret, key).unwrap_or_default()),
-            };
-            Authority::read(kept)
-                .map(Some)
-                .map_err(|error| unreadable(&error))
-        };
-        let (current, next) = (read(CURRENT)?, read(NEXT)?);
+        let (current, next) = (
+            read_authority(secret, CURRENT)?,
+            read_authority(secret, NEXT)?,
+        );
         let phase = match annotation(secret, PHASE) {
             None => Phase::Stable,
             Some(text) => Phase::parse(text).ok_or_else(|| {
-                unreadable(&format!(
-                    "its annotation {PHASE} has an unknown phase: {text}"
-                ))
+                let why = format!("its annotation {PHASE} has an unknown phase: {text}");
+                unreadable(secret, &why)
             })?,
         };
         Ok(Managed {
@@ -209,6 +237,7 @@ impl Managed {
             authority_secret,
             leaf_secret,
             credentials_secret,
+            shared: None,
         })
     }
 

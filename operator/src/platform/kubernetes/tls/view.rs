@@ -9,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::tls::{Certificate, files, provider};
 
+use super::pool::extra_names;
 use super::source::Source;
 use super::store::{GRACE, Managed, REPLACED, SINCE, Secrets, TOKEN, annotation, digest, entry};
 use super::{BUNDLE, KEY, LEAF, cluster_names, credentials_name, provided};
 use crate::certificates::{
-    Asked, Authority, AuthorityFacts, Facts, Holder, LeafFacts, MemberFacts, Problem, Use, UseView,
+    Asked, Authority, AuthorityFacts, Facts, Holder, LeafFacts, MemberFacts, Problem, Request, Use,
+    UseView,
 };
 use crate::crd::{ClientAuth, Plaintext, TlsMode, TlsSpec};
 use crate::ids::Slot;
@@ -137,11 +139,19 @@ fn facts(kept: &Managed, of: Use, ports: &[&str], around: &Around) -> Facts {
         leaf,
         members: reports(ports, (of, &bundle), around),
         bundle,
-        request: around.asked.and_then(|asked| {
-            asked.pending(annotation(secret, TOKEN), annotation(authority, TOKEN))
-        }),
+        request: request(kept, around.asked),
         held_until_s: number(SINCE).unwrap_or(0).saturating_add(grace_s),
     }
+}
+
+/// Returns the pending rotation. A cluster whose CA differs from its pool's rotates to that one.
+fn request(kept: &Managed, asked: Option<&Asked>) -> Option<Request> {
+    let shared = kept.shared.as_ref();
+    if shared.is_some_and(|it| !it.holds(kept.current.as_ref())) {
+        return Some(Request::Authority);
+    }
+    let (leaf, authority) = (kept.leaf_secret.as_ref(), kept.authority_secret.as_ref());
+    asked?.pending(annotation(leaf, TOKEN), annotation(authority, TOKEN))
 }
 
 /// Applications go on with what an authority gave them that is gone, and are refused.
@@ -176,7 +186,7 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
         let address = name.parse().is_ok_and(|ip| leaf.ip_addresses.contains(&ip));
         address || leaf.dns_names.contains(name)
     };
-    let extra = &around.spec.client.extra_names;
+    let extra = &extra_names(around.names, around.spec);
     let wanted = cluster_names(around.names).alternatives_with(holder, extra);
     // A name that is removed from the spec must leave the certificate too.
     let has_no_others = leaf.dns_names.len() + leaf.ip_addresses.len() == wanted.len();
@@ -190,7 +200,7 @@ fn leaf(kept: &Managed, holder: Holder, around: &Around) -> Option<LeafFacts> {
 }
 
 /// What the leaf of a Secret says, if its key is its own.
-fn parse(secret: Option<&k8s_openapi::api::core::v1::Secret>) -> Option<Certificate> {
+pub(super) fn parse(secret: Option<&k8s_openapi::api::core::v1::Secret>) -> Option<Certificate> {
     let chain = files::certificates(LEAF, entry(secret, LEAF)?).ok()?;
     let key = files::private_key(KEY, entry(secret, KEY)?).ok()?;
     let leaf = Certificate::parse(chain.first()?).ok()?;

@@ -1,11 +1,11 @@
-//! Generates `docs/kvcluster.md` from the schema in the CRD.
+//! Generates the reference page of a resource from the schema in its CRD.
 
 use super::{code, row, table};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use quorate_support::shell;
 use serde_json::Value;
 
-const INTRODUCTION: &str = "\
+pub const CLUSTER: &str = "\
 # KvCluster reference
 
 This page lists every field of the `KvCluster` resource. `kubectl explain kvc.spec` prints the same
@@ -13,11 +13,20 @@ descriptions. Fields that have a Kubernetes type, such as `affinity`, are descri
 Kubernetes API reference.
 ";
 
-pub fn page() -> Result<String> {
-    let crd: Value =
-        serde_saphyr::from_str(&shell::read(&shell::root().join("deploy/crds.yaml"))?)?;
+pub const KEYSPACE: &str = "\
+# KvKeyspace reference
+
+This page lists every field of the `KvKeyspace` resource. `kubectl explain kvk.spec` prints the same
+descriptions. [Keyspaces on Kubernetes](keyspaces-on-kubernetes.md) shows how to use it.
+";
+
+pub fn page(kind: &str, introduction: &str) -> Result<String> {
+    let text = shell::read(&shell::root().join("deploy/crds.yaml"))?;
+    let crds: Vec<Value> = serde_saphyr::from_multiple(&text)?;
+    let crd = crds.iter().find(|it| it["spec"]["names"]["kind"] == kind);
+    let crd = crd.with_context(|| format!("deploy/crds.yaml does not define {kind}"))?;
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
-    let mut page = INTRODUCTION.to_owned();
+    let mut page = introduction.to_owned();
     for part in ["spec", "status"] {
         section(part, &schema[part], &mut page);
     }

@@ -1,5 +1,7 @@
 //! Tests that the store confines a keyspace's clients without the help of the service.
 
+mod moves;
+
 use crate::large_delete::open;
 use bytes::Bytes;
 use quorate_base::feature_level::FeatureLevel;
@@ -139,6 +141,7 @@ fn set(name: &str, generation: u64, clients: &[&str], serving: Serving) -> Op {
         name: name.into(),
         generation,
         settings,
+        routes: None,
     })
 }
 

@@ -1,6 +1,11 @@
 //! `quorate keyspace`: adds, lists, changes, suspends and removes keyspaces.
 
+mod moving;
+mod routing;
+
 use crate::client::{Client, needing_root};
+use crate::contexts::Contexts;
+use crate::endpoints::Endpoint;
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
@@ -18,10 +23,12 @@ Examples:
   quorate keyspace add shop --client shop --quota 512Mi
   quorate keyspace set shop --requests-per-second 500
   quorate keyspace list
+  quorate keyspace route shop --partition main=pool-a --partition orders=pool-b:orders/
+  quorate keyspace move shop --context pool-a --to pool-c
   quorate keyspace remove shop --delete-keys
 
 The clients of a keyspace see it as their own store. Root sees its keys under keyspaces/NAME/. \
-Authentication must be enabled, and these commands need the root role.")]
+Authentication must be enabled, and all commands but `routes` need the root role.")]
 pub struct KeyspaceArgs {
     #[command(subcommand)]
     action: Action,
@@ -34,7 +41,7 @@ enum Action {
         #[command(flatten)]
         keyspace: Named,
         /// A user name or certificate common name to confine to the keyspace. Can be repeated.
-        #[arg(long = "client", value_name = "NAME", required = true)]
+        #[arg(long = "client", value_name = "NAME", required = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
         clients: Vec<String>,
         #[command(flatten)]
         limits: Limits,
@@ -54,6 +61,15 @@ enum Action {
         #[command(flatten)]
         limits: Limits,
     },
+    /// Spread the keys of a keyspace over several clusters by their prefixes.
+    Route(routing::RouteArgs),
+    /// Show the partitions and prefixes of a keyspace.
+    Routes {
+        /// The keyspace's name. Omit it as a client of a keyspace, to show your own.
+        name: Option<String>,
+    },
+    /// Move a keyspace to another cluster while it is in use.
+    Move(moving::MoveArgs),
     /// Reject the clients of a keyspace. Its keys stay, and its leases keep expiring.
     Suspend(Named),
     /// Serve the clients of a suspended keyspace again.
@@ -111,7 +127,7 @@ pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
     let client = Client::new(common)?;
     let changed = match args.action {
         Action::List => {
-            let keyspaces = list(&client, "").await.map_err(needing_root)?;
+            let keyspaces = list(&client, "").await.map_err(needing_root)?.keyspaces;
             return print(&Printer::new(common, Format::Table), &keyspaces);
         }
         Action::Add {
@@ -144,6 +160,9 @@ pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
             })
             .await
         }
+        Action::Route(args) => routing::route(args, common).await,
+        Action::Routes { name } => return routing::show(name, common).await,
+        Action::Move(args) => return moving::run(args, common).await.map_err(needing_root),
         Action::Suspend(keyspace) => set_suspended(&client, keyspace, true).await,
         Action::Resume(keyspace) => set_suspended(&client, keyspace, false).await,
         Action::Remove {
@@ -171,6 +190,25 @@ fn change_clients(
     Ok(())
 }
 
+/// Returns a client of a context's cluster. The user is the current one unless the context has one.
+fn client_of(context: &str, common: &Common) -> Result<(Client, Vec<String>), Failure> {
+    let mut other = Contexts::read()?.get(context)?.over(common)?;
+    other.login.login = other.login.login.or_else(|| common.login.login.clone());
+    let scheme = if other.tls.client()?.is_some() {
+        "https"
+    } else {
+        "http"
+    };
+    let url = |endpoint: &Endpoint| match endpoint.url() {
+        url if url.contains("://") => url,
+        address => format!("{scheme}://{address}"),
+    };
+    Ok((
+        Client::new(&other)?,
+        other.endpoints.as_slice().iter().map(url).collect(),
+    ))
+}
+
 fn explain(status: Status) -> Status {
     match status.code() {
         Code::Unimplemented => Status::failed_precondition(
@@ -180,20 +218,21 @@ fn explain(status: Status) -> Status {
     }
 }
 
-async fn list(client: &Client, name: &str) -> Result<Vec<pb::Keyspace>, Failure> {
+async fn list(client: &Client, name: &str) -> Result<pb::ListResponse, Failure> {
     let call = async |channel| {
         let request = pb::ListRequest {
             name: name.to_owned(),
         };
         api::keyspaces(channel).list(request).await.map_err(explain)
     };
-    Ok(client.read("listing keyspaces", call).await?.keyspaces)
+    client.read("listing keyspaces", call).await
 }
 
 async fn find(client: &Client, name: &str) -> Result<pb::Keyspace, Failure> {
-    list(client, name).await?.pop().ok_or_else(|| {
+    list(client, name).await?.keyspaces.pop().ok_or_else(|| {
         Failure::refused(format!(
-            "keyspace {name:?} does not exist. `quorate keyspace list` shows the keyspaces."
+            "keyspace {name:?} does not exist at {}. `quorate keyspace list` shows the keyspaces.",
+            client.endpoints()
         ))
     })
 }
@@ -228,7 +267,12 @@ async fn save(
         name,
         generation,
         settings: Some(settings),
+        routes: None,
     };
+    set(client, request).await
+}
+
+async fn set(client: &Client, request: pb::SetRequest) -> Result<(), Failure> {
     let call = async |channel| api::keyspaces(channel).set(request).await.map_err(explain);
     client.write("saving the keyspace", call).await.map(drop)
 }
@@ -265,10 +309,12 @@ fn describe(keyspace: &pb::Keyspace) -> (Vec<String>, Value) {
     let settings = keyspace.settings.clone().unwrap_or_default();
     let bytes = |bytes: u64| size(i64::try_from(bytes).unwrap_or(i64::MAX));
     let limit = |limit: u64, shown: String| if limit == 0 { "-".to_owned() } else { shown };
-    let state = if settings.suspended {
-        "suspended"
-    } else {
-        "active"
+    let state = match keyspace.stage() {
+        pb::Stage::Active if settings.suspended => "suspended",
+        pb::Stage::Active => "active",
+        pb::Stage::Filling => "filling",
+        pb::Stage::Frozen => "frozen",
+        pb::Stage::Moved => "moved",
     };
     let row = vec![
         keyspace.name.clone(),

@@ -4,6 +4,8 @@
 //! status display. On a terminal, the display is redrawn in place. In a pipe, each change is
 //! printed as one line.
 
+mod pool;
+
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use std::time::Duration;
 use clap::Args;
 use crossterm::terminal::{self, Clear, ClearType};
 use crossterm::{cursor, queue};
-use quorate_operator::local::{self, Ended, Local, Options, Progress, Report, Until};
+use quorate_operator::local::{self, Ended, Local, Options, Pool, Progress, Report, Until};
 use quorate_operator::{ConditionStatus, KvClusterStatus, MemberStatus};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -42,6 +44,9 @@ a time until there are five. Ctrl-C stops the members and keeps their data, and 
 resumes from it. If the command is killed, the members keep running and the next run adopts them.
 
 Add the Secrets that the manifest names to the same file, as further YAML documents.
+
+A manifest can have several clusters and KvKeyspaces. Each cluster then gets its own directory, \
+and a base port that is 200 above the previous one.
 
 The member with ordinal N uses the client port BASE + 10 * N, where BASE is --base-port. The next \
 two ports are its peer and admin ports. In the status, * marks the leader.
@@ -89,9 +94,12 @@ pub async fn run(args: &UpArgs, common: &Common) -> Result<(), Failure> {
         data_dir,
         base_port: args.base_port,
         executable,
-        settings: super::member_settings,
+        settings: crate::commands::member_settings,
     };
     let stop = stop_signals()?;
+    if let Some(pool) = Pool::open(&options).map_err(failure)? {
+        return pool::run(pool, until, common, stop).await;
+    }
     let mut local = Local::open(options).map_err(failure)?;
     let mut screen = Screen::new(common, args.once);
     screen.begin(&local);

@@ -1,0 +1,134 @@
+//! A client for a keyspace whose partitions are routed by key prefix.
+//!
+//! [`Router::for_key`] returns the [`Client`] to send a request to. If a request fails with an
+//! error for which [`is_outdated`] is true, connect again and repeat it.
+
+use crate::client::{self, Client, Error, Options};
+use crate::keyspace::v1::{Partition, Routes, RoutesRequest, RoutesResponse};
+use crate::routes::{self, Piece, Table};
+use tonic::{Code, Response};
+
+/// One [`Client`] for each partition of a keyspace.
+#[derive(Debug)]
+pub struct Router {
+    table: Option<Table>,
+    clients: Vec<Client>,
+}
+
+impl Router {
+    /// Reads the table from any partition, as the client that the certificate in `options` names.
+    /// Without a table, every key goes to the endpoints in `options`.
+    pub async fn connect(options: &Options) -> Result<Self, Error> {
+        let read = async |channel| match client::keyspaces(channel).routes(RoutesRequest {}).await {
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(Response::new(RoutesResponse::default()))
+            }
+            other => other,
+        };
+        Self::new(options, Client::new(options)?.read(read).await?.routes)
+    }
+
+    /// Uses a table that was read from the endpoints in `options`, for example with a token.
+    pub fn new(options: &Options, routes: Option<Routes>) -> Result<Self, Error> {
+        let Some(routes) = routes.filter(|it| routes::is_routed(&it.partitions)) else {
+            let (table, clients) = (None, vec![Client::new(options)?]);
+            return Ok(Self { table, clients });
+        };
+        let table = Table::new(routes).map_err(|reason| Error::BadEndpoint {
+            endpoint: options.endpoints.join(","),
+            reason,
+        })?;
+        let client = |(index, partition): (usize, &Partition)| {
+            if table.is_own(index) {
+                return Client::new(options);
+            }
+            check_security(options, &partition.endpoints)?;
+            Client::new(&Options {
+                endpoints: partition.endpoints.clone(),
+                ..options.clone()
+            })
+        };
+        let clients = table.partitions().iter().enumerate().map(client);
+        let clients = clients.collect::<Result<_, _>>()?;
+        let table = Some(table);
+        Ok(Self { table, clients })
+    }
+
+    /// Returns the client of the partition that stores a key. Grant the key's lease there too.
+    pub fn for_key(&self, key: &[u8]) -> &Client {
+        &self.clients[self.table.as_ref().map_or(0, |table| table.owner(key))]
+    }
+
+    /// Splits a key range into the parts that each partition stores, in key order.
+    pub fn split(&self, key: &[u8], range_end: &[u8]) -> Vec<(&Client, Piece)> {
+        let whole = || Piece {
+            partition: 0,
+            key: key.to_vec().into(),
+            range_end: range_end.to_vec().into(),
+        };
+        let pieces = match &self.table {
+            Some(table) => table.split(key, range_end),
+            None => vec![whole()],
+        };
+        let with_client = |piece: Piece| (&self.clients[piece.partition], piece);
+        pieces.into_iter().map(with_client).collect()
+    }
+}
+
+/// Returns whether an error shows that the table is out of date. The request had no effect.
+pub fn is_outdated(error: &Error) -> bool {
+    matches!(error, Error::Refused { status, .. } if routes::redirect(status.message()).is_some())
+}
+
+/// Rejects endpoints without TLS for a client that uses TLS, which would expose its credentials.
+pub fn check_security(options: &Options, endpoints: &[String]) -> Result<(), Error> {
+    let is_secure = |url: &String| url.starts_with("https://");
+    let uses_tls = |url: &String| is_secure(url) || options.tls.is_some() && !url.contains("://");
+    match endpoints.iter().find(|url| !is_secure(url)) {
+        Some(plain) if options.endpoints.iter().any(uses_tls) => Err(Error::BadEndpoint {
+            endpoint: plain.clone(),
+            reason: "the keyspace sends this client to an endpoint without TLS; give every \
+                     partition https endpoints"
+                .to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn router(first: &str) -> Result<Router, Error> {
+        let partition = |name: &str, prefixes: &[&'static str]| Partition {
+            name: name.to_owned(),
+            endpoints: vec![format!("http://{name}:2379")],
+            prefixes: prefixes.iter().map(|it| (*it).into()).collect(),
+        };
+        let routes = Routes {
+            partition: "main".to_owned(),
+            partitions: vec![partition("main", &[]), partition("orders", &["orders/"])],
+        };
+        let options = Options {
+            endpoints: vec![first.to_owned()],
+            ..Options::default()
+        };
+        Router::new(&options, Some(routes))
+    }
+
+    #[test]
+    fn keys_go_to_their_partition_and_the_first_one_keeps_its_given_endpoint() {
+        let router = router("tunnel:1").unwrap();
+        let endpoint = |client: &Client| String::from_iter(client.endpoints());
+        assert_eq!(endpoint(router.for_key(b"orders/1")), "http://orders:2379");
+        let all = router.split(b"\0", b"\0");
+        let all = Vec::from_iter(all.iter().map(|(client, _)| endpoint(client)));
+        assert_eq!(all, ["tunnel:1", "http://orders:2379", "tunnel:1"]);
+    }
+
+    #[test]
+    fn a_client_with_tls_is_not_sent_to_a_plain_endpoint() {
+        let error = router("https://main:2379").unwrap_err().to_string();
+        assert!(error.contains("without TLS"), "{error}");
+    }
+}

@@ -1,0 +1,141 @@
+//! `quorate keyspace move`: moves a keyspace to another cluster, as the operator does.
+
+use std::time::Duration;
+
+use clap::Args;
+use quorate_api::client as api;
+use quorate_api::keyspace::v1 as pb;
+use quorate_api::routes;
+use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id};
+
+use super::{Named, client_of, find, list, set};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::options::{Common, Format};
+use crate::output::Printer;
+use crate::progress;
+
+/// The default timeout of each call. A checksum reads the whole keyspace.
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+const WAIT_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  quorate keyspace move shop --context pool-a --to pool-c
+  quorate keyspace move shop --context pool-a --to pool-c --cancel
+
+The keys are copied while clients keep working, and clients are rejected for a moment at the end. \
+The old cluster then sends them to the endpoints of the --to context. If the command is \
+interrupted, run it again to continue. --timeout applies to each call, and defaults to 2m.")]
+pub struct MoveArgs {
+    #[command(flatten)]
+    keyspace: Named,
+    /// The context of the cluster to move to.
+    #[arg(long, value_name = "CONTEXT")]
+    to: String,
+    /// Remove the unfinished copy instead. A move that is at its last step is completed.
+    #[arg(long)]
+    cancel: bool,
+}
+
+pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
+    let mut common = common.clone();
+    common.timeout.get_or_insert(CALL_TIMEOUT);
+    let (name, mut source) = (args.keyspace.name, Client::new(&common)?);
+    let (mut target, endpoints) = client_of(&args.to, &common)?;
+    routes::check_endpoints(&endpoints)
+        .map_err(|why| Failure::usage(format!("context {}: {why}.", args.to)))?;
+    let (from, to) = (list(&source, &name).await?, list(&target, &name).await?);
+    if from.cluster_id == to.cluster_id {
+        return Err(Failure::usage(
+            "the source and the target have the same cluster ID. Select the source with --context \
+             or --endpoints, and another cluster with --to.",
+        ));
+    }
+    let stored = find(&source, &name).await?;
+    let order = Order {
+        id: move_id(from.cluster_id, &stored, to.cluster_id),
+        name,
+        is_wanted: !args.cancel,
+        endpoints,
+    };
+    let outcome = drive(&order, &mut source, &mut target).await;
+    let repeat = "Run the same command to continue the move, or add --cancel";
+    match outcome.map_err(|failure| failure.and(repeat))? {
+        Outcome::Moved => advise(&stored, &args.to),
+        Outcome::Failed(why) => return Err(Failure::refused(format!("{why}."))),
+        _ => {}
+    }
+    Printer::new(&common, Format::Simple).done()
+}
+
+/// Returns when the move has ended or failed.
+async fn drive(
+    order: &Order,
+    source: &mut Client,
+    target: &mut Client,
+) -> Result<Outcome, Failure> {
+    let (bar, mut told) = (progress::bytes("Copying", 0), String::new());
+    let show = |copied, total| {
+        bar.set_length(total);
+        bar.set_position(copied);
+        true
+    };
+    loop {
+        let mover = Mover {
+            order,
+            source,
+            target,
+        };
+        match mover.run(show).await {
+            Ok(Outcome::Waiting(why)) if why == told => tokio::time::sleep(WAIT_PAUSE).await,
+            Ok(Outcome::Waiting(why)) => {
+                bar.suspend(|| eprintln!("Waiting, because {why}."));
+                told = why;
+            }
+            other => {
+                bar.finish_and_clear();
+                return other;
+            }
+        }
+    }
+}
+
+fn advise(keyspace: &pb::Keyspace, to: &str) {
+    let name = &keyspace.name;
+    eprintln!("Keyspace {name} has moved. Point its clients to the endpoints of {to}.");
+    if keyspace
+        .routes
+        .as_ref()
+        .is_some_and(|it| it.partitions.len() > 1)
+    {
+        eprintln!("Run `quorate keyspace route` again, to tell its other partitions.");
+    }
+    eprintln!("Then remove the old copy with `quorate keyspace remove {name} --delete-keys`.");
+}
+
+impl Side for Client {
+    type Error = Failure;
+
+    async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Failure> {
+        list(&self.again(), &request.name).await
+    }
+
+    async fn set(&mut self, request: pb::SetRequest) -> Result<(), Failure> {
+        set(&self.again(), request).await
+    }
+
+    async fn export(&mut self, request: pb::ExportRequest) -> Result<pb::ExportResponse, Failure> {
+        let call = async |channel| api::keyspaces(channel).export(request.clone()).await;
+        self.again().read("reading the keyspace", call).await
+    }
+
+    async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Failure> {
+        let call = async |channel| api::keyspaces(channel).r#move(request).await;
+        self.again()
+            .write("moving the keyspace", call)
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,142 @@
+//! Converts the calls that move a keyspace from and to their messages.
+
+use crate::service::{Call, Status};
+use bytes::Bytes;
+use prost::Message as _;
+use quorate_api::keyspace::v1 as pb;
+use quorate_api::keyspace::v1::cursor::Position;
+use quorate_api::keyspace::v1::move_request::Step;
+use quorate_api::routes::check_endpoints;
+use quorate_kv::keyspace::{Changes, Entry, Keyspace, KeyspaceError, KeyspaceOp, MoveStep, Page};
+use quorate_kv::{self as kv, LeaseId, Reader, Revision};
+use std::sync::Arc;
+
+/// A page ends at this size, unless its only entry is larger.
+const PAGE_BYTES_MAX: u64 = 512 << 10;
+
+/// Serves `Export`.
+pub async fn export(
+    call: Call<'_>,
+    request: pb::ExportRequest,
+) -> Result<pb::ExportResponse, Status> {
+    let name = request.name.clone();
+    let read = call.export_keyspace(&name, move |reader, keyspace| {
+        read(reader, keyspace, request)
+    });
+    Ok(read.await?.unwrap_or(pb::ExportResponse {
+        unreadable: true,
+        ..pb::ExportResponse::default()
+    }))
+}
+
+fn read(
+    reader: &Reader,
+    keyspace: &Keyspace,
+    request: pb::ExportRequest,
+) -> Result<pb::ExportResponse, kv::Error> {
+    let (since, revision) = (Revision(request.since), Revision(request.revision));
+    let mut response = pb::ExportResponse::default();
+    let (page, next) = match request.from.and_then(|it| it.position) {
+        None => {
+            response.checksum = reader.keyspace_checksum(keyspace, revision)?;
+            return Ok(response);
+        }
+        Some(Position::Key(from)) => {
+            let bounds = (&from, request.bytes_max.min(PAGE_BYTES_MAX));
+            let (page, next) = reader.export_keys(keyspace, Changes { since, revision }, bounds)?;
+            (
+                page,
+                Some(next.map_or(Position::Lease(i64::MIN), Position::Key)),
+            )
+        }
+        Some(Position::Lease(from)) => {
+            let (page, next) = reader.export_leases(keyspace, LeaseId(from));
+            (page, next.map(|id| Position::Lease(id.0)))
+        }
+    };
+    response.page = Some(page_message(page));
+    response.next = next.map(|it| pb::Cursor { position: Some(it) });
+    Ok(response)
+}
+
+/// Serves `Move`.
+pub async fn step(call: Call<'_>, request: pb::MoveRequest) -> Result<pb::MoveResponse, Status> {
+    let encoded = |it: Option<pb::Progress>| Bytes::from(it.unwrap_or_default().encode_to_vec());
+    let mut bytes = 0;
+    let step = match request.step {
+        None => return Err(call.invalid_change(KeyspaceError::InvalidStep).await),
+        Some(Step::Prepare(prepare)) => {
+            bytes = prepare.bytes;
+            MoveStep::Prepare {
+                revision: Revision(prepare.revision),
+                progress: encoded(prepare.progress),
+            }
+        }
+        Some(Step::Import(import)) => MoveStep::Import {
+            page: page(import.page.unwrap_or_default()),
+            progress: encoded(import.progress),
+        },
+        Some(Step::Freeze(_)) => MoveStep::Freeze,
+        Some(Step::Thaw(_)) => MoveStep::Thaw,
+        Some(Step::Seal(seal)) => {
+            if let Err(why) = check_endpoints(&seal.endpoints) {
+                return Err(call.invalid_change(why).await);
+            }
+            MoveStep::Seal {
+                below: Revision(seal.below_revision),
+                endpoints: seal.endpoints,
+            }
+        }
+        Some(Step::Activate(_)) => MoveStep::Activate,
+        Some(Step::Discard(_)) => MoveStep::Discard,
+    };
+    let op = KeyspaceOp::Move {
+        name: request.name.into(),
+        generation: request.generation,
+        move_id: request.move_id,
+        step: Arc::new(step),
+    };
+    call.move_keyspace(op, bytes).await?;
+    Ok(pb::MoveResponse {})
+}
+
+fn page(page: pb::Page) -> Page {
+    let entry = |it: pb::Entry| Entry {
+        key: it.key,
+        value: it.value,
+        created: Revision(it.create_revision),
+        version: it.version,
+        lease: LeaseId(it.lease),
+    };
+    Page {
+        entries: page.entries.into_iter().map(entry).collect(),
+        leases: page
+            .leases
+            .iter()
+            .map(|it| (LeaseId(it.id), it.ttl))
+            .collect(),
+        lease_span: page
+            .lease_span
+            .map(|it| (LeaseId(it.first), LeaseId(it.last))),
+    }
+}
+
+fn page_message(page: Page) -> pb::Page {
+    let entry = |it: Entry| pb::Entry {
+        key: it.key,
+        value: it.value,
+        create_revision: it.created.0,
+        version: it.version,
+        lease: it.lease.0,
+    };
+    let lease = |(id, ttl): (LeaseId, u64)| pb::Lease { id: id.0, ttl };
+    let span = |(first, last): (LeaseId, LeaseId)| pb::LeaseSpan {
+        first: first.0,
+        last: last.0,
+    };
+    pb::Page {
+        entries: page.entries.into_iter().map(entry).collect(),
+        leases: page.leases.into_iter().map(lease).collect(),
+        lease_span: page.lease_span.map(span),
+    }
+}

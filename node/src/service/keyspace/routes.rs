@@ -1,0 +1,73 @@
+//! Reads the routing table of a keyspace, and explains why a request was not served.
+
+use super::view::Inbound;
+use crate::service::call::Call;
+use crate::service::errors::{self, Code, Status};
+use crate::service::permissions::Request;
+use quorate_kv::Interval;
+use quorate_kv::keyspace::{Keyspace, Partition, Table};
+
+/// Returns the error for a request that has stored key ranges which the keyspace does not serve.
+/// Clients parse the endpoints from its text.
+pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) -> Status {
+    let Some(table) = keyspace.routing.table.as_ref() else {
+        return errors::KEYSPACE_REROUTING;
+    };
+    let is_owner = |partition: &&Partition| ranges.iter().any(|it| partition.overlaps(it));
+    let message = match &Vec::from_iter(table.partitions.iter().filter(is_owner))[..] {
+        [only] if only.name != table.own => format!(
+            "quorate: this key belongs to partition {}; connect to {}",
+            only.name,
+            only.endpoints.join(",")
+        ),
+        [] | [_] => return errors::KEYSPACE_REROUTING,
+        owners => format!(
+            "quorate: the request spans the partitions {}; a transaction, range or watch must \
+             stay in one partition, so send one request to each",
+            Vec::from_iter(owners.iter().map(|it| &*it.name)).join(", ")
+        ),
+    };
+    Status::new(Code::FailedPrecondition, message)
+}
+
+/// Returns the error for the clients of a keyspace that has moved to these endpoints, if any.
+pub(in crate::service) fn departure(endpoints: &[String]) -> Status {
+    let remedy = match endpoints {
+        [] => "again".to_owned(),
+        _ => format!("to {}", endpoints.join(",")),
+    };
+    let message = format!("quorate: this keyspace has moved to another cluster; connect {remedy}");
+    Status::new(Code::Unavailable, message)
+}
+
+impl Call<'_> {
+    /// Returns the routing table of the caller's keyspace, as this member has it.
+    pub async fn routes(self) -> Result<Option<Table>, Status> {
+        let entered = self.enter(Request::Routes).await?;
+        Ok(entered.scope.table().cloned())
+    }
+}
+
+impl super::Scope {
+    fn table(&self) -> Option<&Table> {
+        self.keyspace()?.routing.table.as_ref()
+    }
+
+    /// Returns the URLs of the keyspace's own partition, if it has a table.
+    pub(in crate::service) fn endpoints(&self) -> Option<&Vec<String>> {
+        Some(&self.table()?.own_partition()?.endpoints)
+    }
+
+    /// Rejects a key range, as the client has sent it, unless this partition serves it.
+    pub(in crate::service) fn check_owned(&self, range: &Interval) -> Result<(), Status> {
+        let Some(keyspace) = self.keyspace() else {
+            return Ok(());
+        };
+        let mut stored = range.clone();
+        stored.add_prefix(keyspace);
+        match keyspace.routing.owns(&stored) {
+            true => Ok(()),
+            false => Err(rejection(keyspace, &[stored])),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The decisions about a `KvKeyspace`, as pure functions.
+//!
+//! Each partition is a keyspace, with the resource's name, in the partition's cluster. Its only
+//! client is [`client_name`], which contains the resource's UID. That name therefore also shows
+//! which resource owns the partition.
+//!
+//! Must not know: Kubernetes clients, certificates, how members are reached.
+
+mod deletion;
+pub mod moving;
+mod observed;
+mod partition;
+mod placement;
+mod plan;
+pub mod routing;
+mod status;
+mod validate;
+
+pub use observed::{Cluster, Home, Observed};
+pub use placement::{clusters_named, placed, rediscovered};
+pub use plan::{Call, Plan, Problem, Reason, Step, plan};
+pub use status::status;
+pub use validate::validate;
+
+use kube::ResourceExt as _;
+use quorate_api::keyspace::v1 as pb;
+
+use crate::crd::{KvKeyspace, PartitionSpec};
+
+/// The common name of the keyspace's certificate. A later resource with the same name has another.
+/// A local keyspace has no UID, and its client is the user with its name.
+pub fn client_name(keyspace: &KvKeyspace) -> String {
+    match keyspace.uid() {
+        Some(uid) => format!("{}.keyspace.{uid}", keyspace.name_any()),
+        None => keyspace.name_any(),
+    }
+}
+
+/// Returns a partition's entry in the routing table.
+fn routed(partition: &PartitionSpec, endpoints: Vec<String>) -> pb::Partition {
+    pb::Partition {
+        name: partition.name.clone(),
+        endpoints,
+        prefixes: partition.prefixes.iter().cloned().map(Into::into).collect(),
+    }
+}
+
+pub fn service_name(keyspace: &KvKeyspace, partition: &PartitionSpec) -> String {
+    format!("{}-{}", keyspace.name_any(), partition.name)
+}
+
+pub fn credentials_name(keyspace: &KvKeyspace) -> String {
+    format!("{}-credentials", keyspace.name_any())
+}

@@ -1,0 +1,228 @@
+//! Decides the next step of a move, from the keyspace's rows in the source and in the target.
+//!
+//! The rows are the only state, so any process can continue a move. Every step carries the
+//! generation that was read. `docs/design/keyspace-moves.md` explains why this is safe.
+
+use quorate_api::keyspace::v1::cursor::Position;
+use quorate_api::keyspace::v1::move_request::{Empty, Prepare, Seal, Step};
+use quorate_api::keyspace::v1::{self as pb, Stage};
+
+/// The target's revision starts this far above the source's, which keeps rising during the move.
+const LEAP: i64 = 1_000_000_000;
+/// The source is frozen after a round with at most this many pages of keys.
+const QUIET_PAGES_MAX: u32 = 2;
+/// It is frozen after this many rounds in any case, so that a busy keyspace moves too.
+const ROUNDS_MAX: u32 = 16;
+
+/// A move that is wanted, or that is to be canceled.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Order {
+    /// The name of the keyspace.
+    pub name: String,
+    /// From [`move_id`].
+    pub id: u64,
+    /// False cancels the move, unless it has passed the point of no return.
+    pub is_wanted: bool,
+    /// The URLs of the target for clients. Empty if their endpoint stays the same.
+    pub endpoints: Vec<String>,
+}
+
+/// How far a move has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The target serves the keyspace.
+    Moved,
+    /// The source serves it, and the target has no copy.
+    Canceled,
+    /// More steps are needed.
+    Unfinished,
+    /// The move continues when this has passed.
+    Waiting(String),
+    /// A user must act. The text states the cause and the remedy.
+    Failed(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Next {
+    Source(Step),
+    Target(Step),
+    /// Gives the target the settings and the routes of the source.
+    Configure(pb::SetRequest),
+    /// Copies the page that starts at this progress.
+    Copy(pb::Progress),
+    /// Compares the checksums after this complete round.
+    Verify(pb::Progress),
+    Stop(Outcome),
+}
+
+fn mix(first: u64, second: u64) -> u64 {
+    let mixed = (first.rotate_left(23) ^ second).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mixed ^ (mixed >> 29)
+}
+
+/// Returns the ID of the move of a keyspace between two clusters. A repeated move has the same.
+pub fn move_id(source_cluster: u64, keyspace: &pb::Keyspace, target_cluster: u64) -> u64 {
+    mix(mix(source_cluster, keyspace.id), target_cluster).max(1)
+}
+
+/// Returns whether a keyspace is the target of this move, and has been activated.
+pub fn has_arrived(keyspace: &pb::Keyspace, id: u64) -> bool {
+    keyspace.arrived_by == id && keyspace.stage() != Stage::Filling
+}
+
+fn failed(why: &str) -> Next {
+    Next::Stop(Outcome::Failed(why.to_owned()))
+}
+
+fn waiting(why: &str) -> Next {
+    Next::Stop(Outcome::Waiting(why.to_owned()))
+}
+
+/// `target` must have been read before `source`. `is_caught_up` says that the caller's last step
+/// has completed a round.
+pub fn next(
+    order: &Order,
+    source: &pb::ListResponse,
+    target: &pb::ListResponse,
+    is_caught_up: bool,
+) -> Next {
+    let (from, to) = (source.keyspaces.first(), target.keyspaces.first());
+    if to.is_some_and(|to| has_arrived(to, order.id)) {
+        return match from.map(pb::Keyspace::stage) {
+            Some(Stage::Active | Stage::Frozen) => failed(
+                "the keyspace has moved, but the source serves it again, perhaps after a restore. \
+                 Suspend or remove one of the two copies",
+            ),
+            _ => Next::Stop(Outcome::Moved),
+        };
+    }
+    let Some(from) = from.filter(|it| it.stage() != Stage::Filling) else {
+        return failed(
+            "the source has no complete keyspace of this name. Check both clusters with `quorate keyspace list`",
+        );
+    };
+    let is_ours = |it: &pb::Keyspace| it.move_id == order.id;
+    let (filling, is_wanted) = (to.filter(|it| is_ours(it)), order.is_wanted);
+    match (from.stage(), filling) {
+        (Stage::Frozen, _) if !is_ours(from) => waiting("another move has frozen the keyspace"),
+        (Stage::Moved, Some(_)) if !is_ours(from) => Next::Target(Step::Discard(Empty {})),
+        (Stage::Moved, None) => failed(
+            "the keyspace has already left the source, and the target does not have it. Use the \
+             cluster that it has moved to. If that was the target, restore the target",
+        ),
+        (Stage::Frozen, _) if !is_wanted || filling.is_none() => Next::Source(Step::Thaw(Empty {})),
+        (Stage::Active, Some(_)) if !is_wanted => Next::Target(Step::Discard(Empty {})),
+        (_, None) if !is_wanted => Next::Stop(Outcome::Canceled),
+        (_, None) if to.is_some() => failed(
+            "the target already has a keyspace of this name. If an earlier move has left it \
+             there, remove it with `quorate keyspace remove --delete-keys`",
+        ),
+        (_, None) => Next::Target(prepare(source, from)),
+        (_, Some(to)) => fill(order, (source, from), to, is_caught_up),
+    }
+}
+
+/// Returns the step that starts the copy, or starts it again.
+pub fn prepare(source: &pb::ListResponse, from: &pb::Keyspace) -> Step {
+    Step::Prepare(Prepare {
+        revision: source.revision + LEAP,
+        bytes: from.used_bytes,
+        progress: Some(pb::Progress {
+            origin: mix(source.cluster_id, from.id),
+            ..pb::Progress::default()
+        }),
+    })
+}
+
+fn fill(
+    order: &Order,
+    (source, from): (&pb::ListResponse, &pb::Keyspace),
+    to: &pb::Keyspace,
+    is_caught_up: bool,
+) -> Next {
+    let (progress, stage) = (to.progress.clone().unwrap_or_default(), from.stage());
+    let is_final = stage != Stage::Active
+        && progress.next.is_none()
+        && progress.frozen_generation == from.generation;
+    // The marker of the leap takes the revision before `created_revision`.
+    let below_revision = to.created_revision - 1;
+    let is_overtaken = stage != Stage::Moved && source.revision >= below_revision;
+    let is_foreign =
+        progress.origin != mix(source.cluster_id, from.id) && !(stage == Stage::Moved && is_final);
+    if is_overtaken || is_foreign {
+        return match stage {
+            Stage::Frozen => Next::Source(Step::Thaw(Empty {})),
+            // Two moves in opposite directions would otherwise overtake each other forever.
+            Stage::Active if source.inbound_moves.iter().any(|id| *id < order.id) => {
+                waiting("another keyspace must first finish its move to the source")
+            }
+            _ => Next::Target(prepare(source, from)),
+        };
+    }
+    if let Some(request) = configure(order, from, to) {
+        return Next::Configure(request);
+    }
+    if progress.next.is_some() {
+        return Next::Copy(progress);
+    }
+    if progress.rounds > 0 && !progress.verified {
+        return Next::Verify(progress);
+    }
+    let is_quiet = progress.pages <= QUIET_PAGES_MAX || progress.rounds >= ROUNDS_MAX;
+    let totals = |it: &pb::Keyspace| (it.keys, it.leases, it.used_bytes);
+    match stage {
+        Stage::Active if from.next_routes.is_some() => {
+            waiting("the routes of the keyspace are changing")
+        }
+        Stage::Active if is_caught_up && is_quiet => Next::Source(Step::Freeze(Empty {})),
+        Stage::Frozen if is_final && totals(from) != totals(to) => failed(
+            "the target does not have as many keys, leases and bytes as the source. Cancel the \
+             move, and start it again",
+        ),
+        Stage::Frozen if is_final => Next::Source(Step::Seal(Seal {
+            below_revision,
+            endpoints: order.endpoints.clone(),
+        })),
+        Stage::Moved if is_final => Next::Target(Step::Activate(Empty {})),
+        _ => Next::Copy(next_round(&progress, source.revision, from)),
+    }
+}
+
+fn next_round(last: &pb::Progress, revision: i64, from: &pb::Keyspace) -> pb::Progress {
+    pb::Progress {
+        since: last.revision,
+        revision,
+        frozen_generation: match from.stage() {
+            Stage::Active => 0,
+            _ => from.generation,
+        },
+        next: Some(pb::Cursor {
+            position: Some(Position::Key(Default::default())),
+        }),
+        rounds: last.rounds.saturating_add(1),
+        pages: 0,
+        ..*last
+    }
+}
+
+fn configure(order: &Order, from: &pb::Keyspace, to: &pb::Keyspace) -> Option<pb::SetRequest> {
+    let mut routes = from.routes.clone();
+    if let Some(pb::Routes {
+        partition,
+        partitions,
+    }) = routes.as_mut().filter(|_| !order.endpoints.is_empty())
+    {
+        let own = partitions.iter_mut().filter(|it| it.name == *partition);
+        own.for_each(|it| it.endpoints.clone_from(&order.endpoints));
+    }
+    let routes = routes.filter(|it| to.routes.as_ref() != Some(it));
+    (routes.is_some() || from.settings != to.settings).then(|| pb::SetRequest {
+        name: order.name.clone(),
+        generation: to.generation,
+        settings: from.settings.clone(),
+        routes: routes.map(|it| pb::RouteChange {
+            routes: Some(it),
+            commit: true,
+        }),
+    })
+}

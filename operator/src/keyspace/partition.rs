@@ -1,0 +1,321 @@
+//! Decides the calls that create, update and move one partition.
+
+use kube::ResourceExt as _;
+use quorate_api::keyspace::v1::{self as pb, Stage};
+
+use super::Observed;
+use super::moving::Order;
+use super::placement::{id_of, occupant, recorded};
+use super::plan::{Call, Decision, Problem, Reason, problem};
+use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
+
+/// The time in which every node learns that a Service has other endpoints.
+const REDIRECT_MS: i64 = 60_000;
+
+/// One partition with everything that a decision about it needs.
+pub(super) struct Partition<'a> {
+    pub keyspace: &'a KvKeyspace,
+    pub observed: &'a Observed,
+    /// The places of all partitions.
+    pub places: &'a [PartitionStatus],
+    pub spec: &'a PartitionSpec,
+    pub place: &'a PartitionStatus,
+}
+
+impl<'a> Partition<'a> {
+    /// Returns the keyspace in the partition's cluster, unless it is an unfinished copy.
+    pub fn served(&self) -> Option<&'a pb::Keyspace> {
+        let stored = self.observed.stored(&self.place.cluster).ok()??;
+        (stored.stage() != Stage::Filling).then_some(stored)
+    }
+
+    /// Returns whether the stored status already has this place.
+    fn is_recorded(&self) -> bool {
+        let recorded = recorded(self.keyspace, &self.spec.name);
+        recorded.is_some_and(|it| {
+            it.cluster == self.place.cluster && it.moving_to == self.place.moving_to
+        })
+    }
+
+    fn check_pool(&self, name: &str) -> Result<(), Problem> {
+        let Some(cluster) = self.observed.cluster(name) else {
+            return Ok(());
+        };
+        let homes = self
+            .places
+            .iter()
+            .filter_map(|it| self.observed.cluster(&it.cluster));
+        let pool = homes.filter_map(|it| it.authority.as_deref()).next();
+        let field = "spec.tls.client.authoritySecretName";
+        let message = match (cluster.authority.as_deref(), pool) {
+            (Some(own), Some(pool)) if own == pool => return Ok(()),
+            (_, Some(pool)) => format!(
+                "KvCluster {name} does not share the client CA of the other clusters. Set its \
+                 {field} to {pool}."
+            ),
+            (_, None) => {
+                format!("KvCluster {name} cannot serve a KvKeyspace until it sets {field}.")
+            }
+        };
+        problem(Reason::ClusterNotInPool, message)
+    }
+
+    /// Makes the partition match its settings and its routes.
+    pub fn ensure(&self, settings: pb::Settings, mut routes: Option<pb::RouteChange>) -> Decision {
+        let (name, cluster) = (self.keyspace.name_any(), &self.place.cluster);
+        self.check_pool(cluster)?;
+        if !self.place.created {
+            self.check_vacant(cluster)?;
+        }
+        let generation = match self.observed.stored(cluster)? {
+            None if !self.place.created => {
+                self.check_new()?;
+                0
+            }
+            Some(stored) if stored.stage() == Stage::Active => {
+                self.check_adopted(stored)?;
+                if stored.settings.as_ref() != Some(&settings) {
+                    // A table can be rejected, which must not hold up the settings.
+                    routes = None;
+                } else if routes.is_none() {
+                    return Ok(None);
+                }
+                stored.generation
+            }
+            Some(_) if self.place.moving_to.is_some() => return Ok(None),
+            _ => {
+                let message = format!(
+                    "KvCluster {cluster} no longer has a usable copy of partition {}. Restore that \
+                     cluster from a backup. To use another copy or an empty partition instead, \
+                     delete this KvKeyspace with spec.whenDeleted Retain, and create it again with \
+                     spec.adopt set to true.",
+                    self.spec.name
+                );
+                return problem(Reason::PartitionLost, message);
+            }
+        };
+        if generation == 0 && !self.is_recorded() {
+            return problem(Reason::Updating, "The spec is being applied.".to_owned());
+        }
+        let request = pb::SetRequest {
+            name,
+            generation,
+            settings: Some(settings),
+            routes,
+        };
+        Ok(Some(Call::Set(cluster.clone(), request)))
+    }
+
+    fn check_vacant(&self, cluster: &str) -> Result<(), Problem> {
+        let Some(other) = occupant(self.places, cluster).filter(|it| it.name != self.spec.name)
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "Partition {} waits until partition {} has left KvCluster {cluster}. To swap two \
+             partitions, move one of them to a third cluster first.",
+            self.spec.name, other.name
+        );
+        problem(Reason::ClusterOccupied, message)
+    }
+
+    /// An empty partition is created only if no cluster of the pool has this partition.
+    fn check_new(&self) -> Result<(), Problem> {
+        let (partition, home) = (&self.spec.name, &self.place.cluster);
+        if self.observed.cluster(home).is_some_and(|it| it.is_deleting) {
+            return problem(
+                Reason::ClusterNotFound,
+                format!("KvCluster {home} is being deleted."),
+            );
+        }
+        let is_other = |name: &&String| {
+            let is_new = self.observed.cluster(name).is_some_and(|it| !it.exists);
+            !is_new
+                && !self.observed.is_missing(name)
+                && !self.places.iter().any(|it| it.cluster == **name)
+        };
+        for cluster in self.observed.homes.keys().filter(is_other) {
+            let stored = self
+                .observed
+                .stored(cluster)?
+                .filter(|it| it.stage() != Stage::Moved);
+            if stored
+                .and_then(|it| it.routes.as_ref())
+                .is_some_and(|it| it.partition == *partition)
+            {
+                let message = format!(
+                    "KvCluster {cluster} already has partition {partition} of a keyspace with this \
+                     name. To take over its keys, set the partition's cluster to {cluster} and \
+                     spec.adopt to true. To start empty, choose another name."
+                );
+                return problem(Reason::AdoptionRequired, message);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_adopted(&self, stored: &pb::Keyspace) -> Result<(), Problem> {
+        let (name, cluster) = (&stored.name, &self.place.cluster);
+        let routes = stored.routes.as_ref().or(stored.next_routes.as_ref());
+        let other = routes
+            .map(|it| &it.partition)
+            .filter(|it| **it != self.spec.name);
+        let message = if let Some(other) = other {
+            format!(
+                "KvCluster {cluster} has the partition {other} of keyspace {name}. Use that name \
+                 for the partition in this cluster, or choose another cluster."
+            )
+        } else if self.observed.owned(self.keyspace, cluster).is_none() && !self.keyspace.spec.adopt
+        {
+            format!(
+                "KvCluster {cluster} already has a keyspace {name}, which this resource did not \
+                 create. To take over its keys, set spec.adopt to true. To start empty, choose \
+                 another name, or run `quorate keyspace remove {name} --delete-keys` as root."
+            )
+        } else {
+            return Ok(());
+        };
+        problem(Reason::AdoptionRequired, message)
+    }
+
+    /// Continues or cancels the recorded move, or explains why none has been recorded.
+    pub fn relocate(&self) -> Decision {
+        let (from, wanted) = (&self.place.cluster, &self.spec.cluster);
+        let Some(to) = &self.place.moving_to else {
+            return match from == wanted || !self.place.created {
+                true => Ok(None),
+                false => self.explain_wait().map(|()| None),
+            };
+        };
+        let is_wanted = to == wanted && self.keyspace.metadata.deletion_timestamp.is_none();
+        self.observed.stored(from)?;
+        self.observed.stored(to)?;
+        if is_wanted {
+            self.check_pool(to)?;
+        }
+        // The tenant's certificate must be valid in the target before the partition arrives there.
+        let has_credentials = !self.observed.lacks_signer && self.observed.objects_due.is_empty();
+        let is_copying = self.served().is_some_and(|it| it.stage() == Stage::Active);
+        if !self.is_recorded() || is_wanted && is_copying && !has_credentials {
+            return Ok(None);
+        }
+        let order = Order {
+            name: self.keyspace.name_any(),
+            id: id_of(self.place),
+            is_wanted,
+            endpoints: self
+                .observed
+                .cluster(to)
+                .map(|it| it.endpoints.clone())
+                .unwrap_or_default(),
+        };
+        let (from, to) = (from.clone(), to.clone());
+        Ok(Some(Call::Move { from, to, order }))
+    }
+
+    fn explain_wait(&self) -> Result<(), Problem> {
+        let (name, cluster) = (self.keyspace.name_any(), &self.spec.cluster);
+        self.check_vacant(cluster)?;
+        let is_former = self
+            .places
+            .iter()
+            .any(|it| it.former_clusters.contains(cluster));
+        let message = match self.observed.stored(cluster)? {
+            None => return Ok(()),
+            Some(copy) if is_former && copy.stage() == Stage::Moved => format!(
+                "KvCluster {cluster} still has the copy that an earlier move has left. It is \
+                 removed after a minute, once the backup of the new cluster holds that move."
+            ),
+            Some(_) => format!(
+                "KvCluster {cluster} already has a keyspace {name}. Choose another cluster, or run \
+                 `quorate keyspace remove {name} --delete-keys` there as root."
+            ),
+        };
+        problem(Reason::ClusterOccupied, message)
+    }
+
+    /// Returns this resource's copy in a cluster that the partition has left.
+    pub fn left_in(&self, cluster: &str) -> Option<&'a pb::Keyspace> {
+        let stored = self.observed.owned(self.keyspace, cluster)?;
+        occupant(self.places, cluster).is_none().then_some(stored)
+    }
+
+    /// Whether clients may still arrive at a former cluster. The copy there tells them to connect
+    /// again. Without a Service, it is needed until a partition wants that cluster.
+    fn redirects_clients(&self, cluster: &str) -> bool {
+        match self
+            .observed
+            .cluster(cluster)
+            .is_some_and(|it| it.endpoints.is_empty())
+        {
+            true => self
+                .place
+                .move_time
+                .is_some_and(|it| self.observed.now_ms < it.0 + REDIRECT_MS),
+            false => !self
+                .keyspace
+                .spec
+                .partitions
+                .iter()
+                .any(|it| it.cluster == cluster),
+        }
+    }
+
+    /// Removes the copy that a move has left, once the backup of the new cluster holds the move. A
+    /// copy that a restore has revived is suspended, and never removed.
+    pub fn retire(&self, cluster: &str) -> Decision {
+        let Some(copy) = self.left_in(cluster) else {
+            return Ok(None);
+        };
+        let settings = copy.settings.clone().unwrap_or_default();
+        match copy.stage() {
+            Stage::Moved => {
+                let archived = self
+                    .observed
+                    .cluster(&self.place.cluster)
+                    .and_then(|it| it.archived);
+                let is_safe = |home: &pb::Keyspace| {
+                    home.stage() == Stage::Active
+                        && archived.is_none_or(|it| it >= home.created_revision)
+                };
+                let is_due = self.served().is_some_and(is_safe) && !self.redirects_clients(cluster);
+                Ok(is_due.then(|| removal(cluster, copy)))
+            }
+            Stage::Active if !settings.suspended => {
+                let suspended = pb::Settings {
+                    suspended: true,
+                    ..settings
+                };
+                Ok(Some(update(cluster, copy, suspended)))
+            }
+            _ => {
+                let message = format!(
+                    "KvCluster {cluster} has a second copy of partition {}, perhaps after a \
+                     restore. It serves no clients. When you no longer need it, run `quorate \
+                     keyspace remove {} --delete-keys` there as root.",
+                    self.spec.name, copy.name
+                );
+                problem(Reason::DuplicatePartition, message)
+            }
+        }
+    }
+}
+
+pub(super) fn removal(cluster: &str, stored: &pb::Keyspace) -> Call {
+    let request = pb::RemoveRequest {
+        name: stored.name.clone(),
+        generation: stored.generation,
+        delete_keys: true,
+    };
+    Call::Remove(cluster.to_owned(), request)
+}
+
+pub(super) fn update(cluster: &str, stored: &pb::Keyspace, settings: pb::Settings) -> Call {
+    let request = pb::SetRequest {
+        name: stored.name.clone(),
+        generation: stored.generation,
+        settings: Some(settings),
+        routes: None,
+    };
+    Call::Set(cluster.to_owned(), request)
+}

@@ -1,0 +1,188 @@
+//! Decides which cluster serves each partition, and which move is in progress.
+//!
+//! The result is written to the status. A partition is created or moved only after the status names
+//! the cluster, so that a crash or a change of the spec never leaves a copy unaccounted for.
+
+use std::collections::BTreeSet;
+
+use quorate_api::keyspace::v1::{self as pb, Stage};
+
+use super::Observed;
+use super::moving::{has_arrived, move_id};
+use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
+use crate::ids::UnixMs;
+
+const FORMER_CLUSTERS_MAX: usize = 16;
+
+/// Returns the clusters that the spec or the status of a keyspace names.
+pub fn clusters_named(keyspace: &KvKeyspace) -> BTreeSet<String> {
+    let wanted = keyspace.spec.partitions.iter().map(|it| &it.cluster);
+    let recorded = keyspace.status.iter().flat_map(|it| &it.partitions);
+    let recorded = recorded.flat_map(|it| {
+        it.former_clusters
+            .iter()
+            .chain(&it.moving_to)
+            .chain([&it.cluster])
+    });
+    wanted.chain(recorded).cloned().collect()
+}
+
+pub(super) fn recorded<'a>(keyspace: &'a KvKeyspace, name: &str) -> Option<&'a PartitionStatus> {
+    let mut all = keyspace.status.iter().flat_map(|it| &it.partitions);
+    all.find(|it| it.name == name)
+}
+
+/// Returns the partition that is in a cluster or is moving to it.
+pub(super) fn occupant<'a>(
+    places: &'a [PartitionStatus],
+    cluster: &str,
+) -> Option<&'a PartitionStatus> {
+    let is_in = |it: &&PartitionStatus| {
+        it.created && it.cluster == cluster || it.moving_to.as_deref() == Some(cluster)
+    };
+    places.iter().find(is_in)
+}
+
+pub(super) fn id_of(place: &PartitionStatus) -> u64 {
+    let id = place
+        .move_id
+        .as_deref()
+        .map(|it| u64::from_str_radix(it, 16));
+    id.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Returns the state of each of `spec.partitions`. What was not read stays as it was recorded.
+pub fn placed(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus> {
+    let specs = &keyspace.spec.partitions;
+    let mut places = Vec::from_iter(specs.iter().map(|it| located(keyspace, it, observed)));
+    for (index, spec) in specs.iter().enumerate() {
+        let place = &places[index];
+        let may_move = place.created
+            && place.moving_to.is_none()
+            && keyspace.metadata.deletion_timestamp.is_none()
+            && occupant(&places, &spec.cluster).is_none();
+        let source = observed.owned(keyspace, &place.cluster);
+        let source = source.filter(|it| may_move && it.stage() == Stage::Active);
+        if let Some(id) =
+            source.and_then(|it| id_between(observed, (&place.cluster, it), &spec.cluster))
+            && observed
+                .stored(&spec.cluster)
+                .is_ok_and(|it| it.is_none_or(|it| it.move_id == id))
+        {
+            start_move(&mut places[index], &spec.cluster, id);
+        }
+    }
+    places
+}
+
+fn start_move(place: &mut PartitionStatus, target: &str, id: u64) {
+    (place.moving_to, place.move_id) = (Some(target.to_owned()), Some(format!("{id:x}")));
+}
+
+fn id_between(observed: &Observed, (from, source): (&str, &pb::Keyspace), to: &str) -> Option<u64> {
+    let id = |name| Some(observed.cluster(name)?.listed.known()?.cluster_id);
+    Some(move_id(id(from)?, source, id(to)?))
+}
+
+fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> PartitionStatus {
+    let mut place = recorded(keyspace, &spec.name)
+        .cloned()
+        .unwrap_or_else(|| PartitionStatus {
+            name: spec.name.clone(),
+            cluster: spec.cluster.clone(),
+            ..PartitionStatus::default()
+        });
+    let is_own = |it: &&pb::Keyspace| {
+        it.routes
+            .as_ref()
+            .or(it.next_routes.as_ref())
+            .is_some_and(|it| it.partition == spec.name)
+    };
+    let is_empty = observed.is_missing(&place.cluster)
+        || observed
+            .cluster(&place.cluster)
+            .is_some_and(|it| !it.exists)
+        || observed.stored(&place.cluster).is_ok()
+            && observed
+                .owned(keyspace, &place.cluster)
+                .filter(is_own)
+                .is_none();
+    if !place.created && is_empty {
+        place.cluster.clone_from(&spec.cluster);
+    }
+    follow_move(keyspace, spec, observed, &mut place);
+    let stored = observed.owned(keyspace, &place.cluster).filter(is_own);
+    if let Some(stored) = stored.filter(|it| matches!(it.stage(), Stage::Active | Stage::Frozen)) {
+        (place.created, place.keys, place.used_bytes) = (true, stored.keys, stored.used_bytes);
+    }
+    place.endpoint = observed.endpoints(keyspace, spec, &place.cluster).join(",");
+    place
+}
+
+/// Ends the recorded move if it has arrived or was canceled.
+fn follow_move(
+    keyspace: &KvKeyspace,
+    spec: &PartitionSpec,
+    observed: &Observed,
+    place: &mut PartitionStatus,
+) {
+    let Some(to) = place.moving_to.clone() else {
+        return;
+    };
+    let (target, id) = (observed.stored(&to), id_of(place));
+    if matches!(target, Ok(Some(it)) if has_arrived(it, id)) {
+        let from = std::mem::replace(&mut place.cluster, to.clone());
+        place.move_time = Some(UnixMs(observed.now_ms));
+        let former = &mut place.former_clusters;
+        former.retain(|it| *it != to && *it != from);
+        former.insert(0, from);
+        former.truncate(FORMER_CLUSTERS_MAX);
+    } else {
+        let is_wanted = to == spec.cluster && keyspace.metadata.deletion_timestamp.is_none();
+        let is_served =
+            matches!(observed.stored(&place.cluster), Ok(Some(it)) if it.stage() == Stage::Active);
+        let has_no_copy = observed.is_missing(&to)
+            || observed.cluster(&to).is_some_and(|it| it.is_deleting)
+            || target.is_ok_and(|it| it.is_none_or(|it| it.move_id != id));
+        if is_wanted || !is_served || !has_no_copy {
+            return;
+        }
+    }
+    (place.moving_to, place.move_id) = (None, None);
+}
+
+/// Reconstructs the status of the partitions from all clusters, for a platform that stores none.
+pub fn rediscovered(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus> {
+    let rows = observed
+        .homes
+        .keys()
+        .filter_map(|it| Some((it, observed.stored(it).ok()??)));
+    let rows = Vec::from_iter(rows);
+    let find = |spec: &PartitionSpec| {
+        let is_named = |row: &pb::Keyspace| {
+            let routes = row.routes.as_ref().or(row.next_routes.as_ref());
+            row.stage() != Stage::Filling && routes.is_some_and(|it| it.partition == spec.name)
+        };
+        let copies = Vec::from_iter(rows.iter().filter(|(_, row)| is_named(row)));
+        // A move raises the revision, so the latest copy has the highest.
+        let (home, source) = **copies.iter().max_by_key(|(_, row)| row.created_revision)?;
+        let former = copies
+            .iter()
+            .map(|(cluster, _)| *cluster)
+            .filter(|it| *it != home);
+        let mut place = PartitionStatus {
+            name: spec.name.clone(),
+            cluster: home.clone(),
+            created: true,
+            former_clusters: former.cloned().collect(),
+            ..PartitionStatus::default()
+        };
+        for (cluster, row) in rows.iter().filter(|(_, row)| row.stage() == Stage::Filling) {
+            if id_between(observed, (home, source), cluster) == Some(row.move_id) {
+                start_move(&mut place, cluster, row.move_id);
+            }
+        }
+        Some(place)
+    };
+    keyspace.spec.partitions.iter().filter_map(find).collect()
+}

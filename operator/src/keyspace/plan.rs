@@ -1,0 +1,211 @@
+//! Decides the steps of one pass over a keyspace.
+//!
+//! The steps are independent, so a cluster that is down delays only its own partition. Each change
+//! to a partition carries the generation that was read, so a late or repeated one does nothing.
+
+use kube::ResourceExt as _;
+use quorate_api::keyspace::v1 as pb;
+
+use super::moving::Order;
+use super::partition::Partition;
+use super::routing::route_change;
+use super::{Observed, placed, routed, validate};
+use crate::crd::{FINALIZER, KvKeyspace};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Step {
+    AddFinalizer,
+    DropFinalizer,
+    Call(Box<Call>),
+    EnsureObject(String),
+}
+
+/// A call to the named clusters.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Call {
+    Set(String, pb::SetRequest),
+    Remove(String, pb::RemoveRequest),
+    Move {
+        from: String,
+        to: String,
+        order: Order,
+    },
+}
+
+impl Step {
+    /// The name in logs and metrics.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Step::AddFinalizer => "add-finalizer",
+            Step::DropFinalizer => "drop-finalizer",
+            Step::Call(call) => match **call {
+                Call::Set(..) => "set-keyspace",
+                Call::Remove(..) => "remove-keyspace",
+                Call::Move { .. } => "move-keyspace",
+            },
+            Step::EnsureObject(_) => "ensure-object",
+        }
+    }
+
+    pub fn is_move(&self) -> bool {
+        matches!(self, Step::Call(call) if matches!(**call, Call::Move { .. }))
+    }
+}
+
+/// The reasons of the condition `Ready`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    Ready,
+    Suspended,
+    Updating,
+    Moving,
+    Deleting,
+    Unreachable,
+    WaitingForCa,
+    InvalidSpec,
+    ClusterNotFound,
+    ClusterNotInPool,
+    AdoptionRequired,
+    PartitionLost,
+    DuplicatePartition,
+    ClusterOccupied,
+    StepFailed,
+}
+
+impl Reason {
+    pub fn name(self) -> &'static str {
+        match self {
+            Reason::Ready => "Ready",
+            Reason::Suspended => "Suspended",
+            Reason::Updating => "Updating",
+            Reason::Moving => "Moving",
+            Reason::Deleting => "Deleting",
+            Reason::Unreachable => "Unreachable",
+            Reason::WaitingForCa => "WaitingForCA",
+            Reason::InvalidSpec => "InvalidSpec",
+            Reason::ClusterNotFound => "ClusterNotFound",
+            Reason::ClusterNotInPool => "ClusterNotInPool",
+            Reason::AdoptionRequired => "AdoptionRequired",
+            Reason::PartitionLost => "PartitionLost",
+            Reason::DuplicatePartition => "DuplicatePartition",
+            Reason::ClusterOccupied => "ClusterOccupied",
+            Reason::StepFailed => "StepFailed",
+        }
+    }
+
+    /// Whether nothing changes until a user acts. A missing cluster may be about to be applied.
+    pub fn is_stalled(self) -> bool {
+        matches!(
+            self,
+            Reason::InvalidSpec
+                | Reason::ClusterNotInPool
+                | Reason::AdoptionRequired
+                | Reason::PartitionLost
+                | Reason::DuplicatePartition
+        )
+    }
+
+    /// Whether the keyspace matches its spec.
+    pub fn is_settled(self) -> bool {
+        matches!(self, Reason::Ready | Reason::Suspended)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Problem {
+    pub reason: Reason,
+    /// States the cause and the remedy.
+    pub message: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Plan {
+    pub steps: Vec<Step>,
+    pub problems: Vec<Problem>,
+}
+
+impl Plan {
+    fn of(step: Step) -> Plan {
+        Plan {
+            steps: vec![step],
+            problems: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, outcome: Decision) {
+        match outcome {
+            Ok(call) => self.steps.extend(call.map(|it| Step::Call(Box::new(it)))),
+            Err(problem) if self.problems.contains(&problem) => {}
+            Err(problem) => self.problems.push(problem),
+        }
+    }
+}
+
+/// A call if one is needed, or why none can be made.
+pub(super) type Decision = Result<Option<Call>, Problem>;
+
+pub(super) fn problem<T>(reason: Reason, message: String) -> Result<T, Problem> {
+    Err(Problem { reason, message })
+}
+
+pub fn plan(keyspace: &KvKeyspace, observed: &Observed) -> Plan {
+    let has_finalizer = keyspace.finalizers().iter().any(|it| it == FINALIZER);
+    let is_deleting = keyspace.metadata.deletion_timestamp.is_some();
+    let places = placed(keyspace, observed);
+    let partitions = keyspace.spec.partitions.iter().zip(&places);
+    let partitions = Vec::from_iter(partitions.map(|(spec, place)| Partition {
+        keyspace,
+        observed,
+        places: &places,
+        spec,
+        place,
+    }));
+    let mut plan = Plan::default();
+    match (is_deleting, has_finalizer) {
+        (false, true) => maintain(keyspace, observed, &partitions, &mut plan),
+        (false, false) => return Plan::of(Step::AddFinalizer),
+        (true, false) => {}
+        (true, true) => {
+            for partition in partitions.iter().filter(|_| !observed.orphans) {
+                partition.release().into_iter().for_each(|it| plan.add(it));
+            }
+            let is_done = plan == Plan::default();
+            plan.steps.extend(is_done.then_some(Step::DropFinalizer));
+        }
+    }
+    plan
+}
+
+fn maintain(
+    keyspace: &KvKeyspace,
+    observed: &Observed,
+    partitions: &[Partition<'_>],
+    plan: &mut Plan,
+) {
+    let settings = match validate(keyspace) {
+        Ok(settings) => settings,
+        Err(why) => return plan.add(problem(Reason::InvalidSpec, format!("{why}."))),
+    };
+    // The Services come first, because the clients of a moved partition wait for them.
+    plan.steps
+        .extend(observed.objects_due.iter().cloned().map(Step::EnsureObject));
+    let endpoints = |it: &Partition<'_>| observed.endpoints(keyspace, it.spec, &it.place.cluster);
+    let table = Vec::from_iter(partitions.iter().map(|it| routed(it.spec, endpoints(it))));
+    let stored = Vec::from_iter(partitions.iter().map(Partition::served));
+    for (index, (partition, settings)) in partitions.iter().zip(settings).enumerate() {
+        plan.add(partition.ensure(settings, route_change(&table, &stored, index)));
+        for former in &partition.place.former_clusters {
+            plan.add(partition.retire(former));
+        }
+    }
+    if observed.lacks_signer {
+        let message = "The clusters do not trust a common client CA yet, so no certificate can be \
+            issued. The condition TLSReady of each KvCluster shows its progress.";
+        plan.add(problem(Reason::WaitingForCa, message.to_owned()));
+    }
+    for partition in partitions {
+        // A pass has time for one move.
+        let is_first = !plan.steps.iter().any(Step::is_move);
+        plan.add(partition.relocate().map(|call| call.filter(|_| is_first)));
+    }
+}

@@ -1,0 +1,126 @@
+//! Builds the status of a keyspace from what a pass has read and decided.
+
+use super::plan::{Plan, Reason};
+use super::{Observed, credentials_name, placed};
+use crate::crd::{ConditionStatus, KvKeyspace, KvKeyspaceStatus, PartitionStatus};
+use crate::ids::UnixMs;
+use crate::quantity::show_bytes;
+
+/// The schema's limit for the message of a condition.
+const MESSAGE_BYTES_MAX: usize = 2_048;
+
+/// Returns the status, and the reason of its condition `Ready`.
+pub fn status(
+    keyspace: &KvKeyspace,
+    (observed, plan): (&Observed, &Plan),
+    now: UnixMs,
+) -> (KvKeyspaceStatus, Reason) {
+    let before = keyspace.status.clone().unwrap_or_default();
+    let places = placed(keyspace, observed);
+    let (reason, mut message) = summary(keyspace, plan, (&places, observed));
+    message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    let api_server_flags = api_server_flags(keyspace, &places);
+    let partitions = match reason {
+        // The recorded partitions must outlast a spec that omits them.
+        Reason::InvalidSpec => before.partitions.clone(),
+        _ => places,
+    };
+    let condition = |(type_, holds): (&str, bool)| {
+        let status = if holds { "True" } else { "False" };
+        let mut earlier = before.conditions.iter();
+        let same = earlier.find(|it| it.type_ == type_ && it.status == status);
+        ConditionStatus {
+            type_: type_.to_owned(),
+            status: status.to_owned(),
+            reason: reason.name().to_owned(),
+            message: match holds || type_ == "Ready" {
+                true => message.clone(),
+                false => String::new(),
+            },
+            last_transition_time: same.map_or(now, |it| it.last_transition_time),
+            observed_generation: keyspace.metadata.generation,
+        }
+    };
+    let conditions = [
+        (
+            "Ready",
+            reason == Reason::Ready || reason == Reason::Moving && !keyspace.spec.suspend,
+        ),
+        ("Moving", partitions.iter().any(|it| it.moving_to.is_some())),
+        ("Reconciling", !reason.is_settled() && !reason.is_stalled()),
+        ("Stalled", reason.is_stalled()),
+    ];
+    let clusters = partitions.iter().map(|it| &*it.cluster);
+    let status = KvKeyspaceStatus {
+        observed_generation: keyspace.metadata.generation,
+        phase: Some(reason.name().to_owned()),
+        clusters: Some(Vec::from_iter(clusters).join(",")),
+        size: Some(show_bytes(partitions.iter().map(|it| it.used_bytes).sum())),
+        partitions,
+        api_server_flags,
+        conditions: conditions.map(condition).into(),
+    };
+    (status, reason)
+}
+
+fn summary(
+    keyspace: &KvKeyspace,
+    plan: &Plan,
+    (places, observed): (&[PartitionStatus], &Observed),
+) -> (Reason, String) {
+    let stalling = plan.problems.iter().find(|it| it.reason.is_stalled());
+    if let Some(first) = stalling.or(plan.problems.first()) {
+        let others = plan.problems.iter().filter(|it| *it != first);
+        let messages = std::iter::once(first).chain(others).map(|it| &*it.message);
+        return (first.reason, Vec::from_iter(messages).join(" "));
+    }
+    let (reason, message) = if keyspace.metadata.deletion_timestamp.is_some() {
+        (Reason::Deleting, "The keyspace is being deleted.")
+    } else if let Some(message) = places.iter().find_map(|it| moving(it, observed)) {
+        return (Reason::Moving, message);
+    } else if !plan.steps.is_empty() {
+        (Reason::Updating, "The spec is being applied.")
+    } else if keyspace.spec.suspend {
+        let message = "Clients are rejected while spec.suspend is true.";
+        (Reason::Suspended, message)
+    } else {
+        let secret = credentials_name(keyspace);
+        let message = format!("Clients can connect with the certificate in Secret {secret}.");
+        return (Reason::Ready, message);
+    };
+    (reason, message.to_owned())
+}
+
+fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {
+    let (name, from, to) = (&place.name, &place.cluster, place.moving_to.as_ref()?);
+    let copied = observed
+        .stored(to)
+        .ok()
+        .flatten()
+        .map_or(0, |it| it.used_bytes);
+    let (copied, total) = (show_bytes(copied), show_bytes(place.used_bytes));
+    Some(format!(
+        "Partition {name} is moving from {from} to {to}, which has {copied} of {total}."
+    ))
+}
+
+/// The first partition without `resources` stores every resource that no partition lists.
+/// kube-apiserver cannot use a keyspace that is routed by prefix.
+fn api_server_flags(keyspace: &KvKeyspace, places: &[PartitionStatus]) -> Vec<String> {
+    let specs = &keyspace.spec.partitions;
+    if specs.iter().any(|it| !it.prefixes.is_empty()) {
+        return Vec::new();
+    }
+    let main = specs
+        .iter()
+        .zip(places)
+        .find(|(it, _)| it.resources.is_empty());
+    let main = main.map(|(_, place)| format!("--etcd-servers={}", place.endpoint));
+    let overrides = specs.iter().zip(places).flat_map(|(spec, place)| {
+        let resources = spec.resources.iter();
+        resources.map(|it| format!("{it}#{}", place.endpoint))
+    });
+    let overrides = Some(Vec::from_iter(overrides).join(",")).filter(|it| !it.is_empty());
+    let overrides = overrides.map(|it| format!("--etcd-servers-overrides={it}"));
+    main.into_iter().chain(overrides).collect()
+}

@@ -1,0 +1,142 @@
+//! Applies the steps of a keyspace through the admin port of one member of each cluster.
+//!
+//! Must not know: the planner's rules, how the member was chosen.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_api::keyspace::v1 as pb;
+use quorate_api::limits::RESPONSE_BYTES_MAX;
+use tonic::{Code, Response, Status};
+
+use super::io::now;
+use super::members::{Addresses, CHANGE_TIMEOUT, Client, Error, MEMBERSHIP_TIMEOUT, Members};
+use super::mover::{Mover, Side};
+use crate::ids::Slot;
+use crate::keyspace::Call;
+use crate::keyspace::moving::Outcome;
+
+/// A pass copies for this long, and leaves the rest of a move to the next one.
+const COPY_MS: i64 = 10_000;
+/// A checksum reads the whole partition.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The member of a cluster that a pass calls.
+pub(super) struct Contact<A> {
+    pub cluster: String,
+    pub members: Members<A>,
+    pub slot: Slot,
+}
+
+impl<A: Addresses> Contact<A> {
+    async fn ask<T>(
+        &mut self,
+        limit: Duration,
+        call: impl AsyncFnOnce(Client) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        let explained = async |client| {
+            call(client).await.map_err(|status| match status.code() {
+                Code::Unimplemented => Status::failed_precondition(
+                    "its version has no keyspaces. Upgrade the cluster with spec.version",
+                ),
+                _ => status,
+            })
+        };
+        let answer = self.members.ask(self.slot, limit, explained).await;
+        answer.map_err(|error| match error {
+            Error::Refused(why) => Error::Refused(format!("KvCluster {}, {why}", self.cluster)),
+            other => Error::Unanswered(format!("KvCluster {}, {other}", self.cluster)),
+        })
+    }
+
+    /// Reads a keyspace for the planner.
+    pub async fn read(&mut self, name: &str) -> Result<pb::ListResponse, Error> {
+        let name = name.to_owned();
+        let list = async |mut client: Client| {
+            match client.list_keyspaces(pb::ListRequest { name }).await {
+                // A member of an older version cannot be in a cluster that has keyspaces.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    Ok(Response::new(pb::ListResponse::default()))
+                }
+                other => other,
+            }
+        };
+        self.members.ask(self.slot, MEMBERSHIP_TIMEOUT, list).await
+    }
+}
+
+impl<A: Addresses> Side for Contact<A> {
+    type Error = Error;
+
+    async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, Error> {
+        self.ask(CHANGE_TIMEOUT, async |mut it: Client| {
+            it.list_keyspaces(request).await
+        })
+        .await
+    }
+
+    async fn set(&mut self, request: pb::SetRequest) -> Result<(), Error> {
+        let set = async |mut it: Client| it.set_keyspace(request).await;
+        self.ask(CHANGE_TIMEOUT, set).await.map(drop)
+    }
+
+    async fn export(&mut self, request: pb::ExportRequest) -> Result<pb::ExportResponse, Error> {
+        let export = async |client: Client| {
+            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
+            client.export_keyspace(request).await
+        };
+        self.ask(EXPORT_TIMEOUT, export).await
+    }
+
+    async fn step(&mut self, request: pb::MoveRequest) -> Result<(), Error> {
+        let step = async |mut it: Client| it.move_keyspace(request).await;
+        self.ask(CHANGE_TIMEOUT, step).await.map(drop)
+    }
+}
+
+/// Makes a call that the planner has decided. `contacts` has the clusters by name.
+pub(super) async fn apply<A: Addresses>(
+    contacts: &mut BTreeMap<String, Contact<A>>,
+    call: &Call,
+) -> Result<(), Error> {
+    let unread = || Error::Conflict("the cluster was not read".to_owned());
+    match call {
+        Call::Set(cluster, request) => {
+            contacts
+                .get_mut(cluster)
+                .ok_or_else(unread)?
+                .set(request.clone())
+                .await
+        }
+        Call::Remove(cluster, request) => {
+            let remove = async |mut it: Client| it.remove_keyspace(request.clone()).await;
+            let contact = contacts.get_mut(cluster).ok_or_else(unread)?;
+            contact.ask(CHANGE_TIMEOUT, remove).await.map(drop)
+        }
+        Call::Move { from, to, order } => {
+            let (mut source, mut target) = (None, None);
+            for (name, contact) in contacts {
+                if name == from {
+                    source = Some(contact);
+                } else if name == to {
+                    target = Some(contact);
+                }
+            }
+            let (source, target) = source.zip(target).ok_or_else(unread)?;
+            let (mover, until) = (
+                Mover {
+                    order,
+                    source,
+                    target,
+                },
+                now().0 + COPY_MS,
+            );
+            let explained = |why| format!("The move from {from} to {to} cannot continue: {why}");
+            match mover.run(|_, _| now().0 < until).await? {
+                Outcome::Moved | Outcome::Canceled | Outcome::Unfinished => Ok(()),
+                Outcome::Waiting(why) => Err(Error::NotYet(explained(why))),
+                Outcome::Failed(why) => Err(Error::Refused(explained(why))),
+            }
+        }
+    }
+}

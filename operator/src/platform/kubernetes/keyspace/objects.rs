@@ -1,0 +1,160 @@
+//! Compares the Services and Secrets of a keyspace with the rendered ones, and writes them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{DeleteParams, Patch, PatchParams};
+use kube::core::DynamicObject;
+use kube::{Api, ResourceExt as _};
+use serde_json::Value;
+
+use super::super::access::call;
+use super::super::apply::delete;
+use super::super::names::FIELD_MANAGER;
+use super::super::objects::copies::COPIES;
+use super::super::objects::{Object, keyspace as render};
+use super::super::observe::read_objects;
+use super::super::tls::TenantCredentials;
+use super::super::{Error, drift};
+use super::Keyspaces;
+use super::home::Connected;
+use crate::crd::{ClientSecretSpec, KvKeyspace};
+use crate::keyspace::{Home, Observed, client_name, credentials_name, placed, validate};
+
+#[derive(Default)]
+pub(super) struct Objects {
+    rendered: Vec<Object>,
+    /// The objects that exist, by ID.
+    live: BTreeMap<String, Value>,
+    pub lacks_signer: bool,
+    /// Whether the garbage collector has released the objects of a deleted keyspace.
+    pub are_orphaned: bool,
+}
+
+impl Objects {
+    pub fn due(&self) -> Vec<String> {
+        let differs = |object: &&Object| match (&object.body, self.live.get(&object.id)) {
+            (Some(body), Some(live)) => !drift::is_as_rendered(live, body, &object.digest),
+            (wanted, live) => wanted.is_some() || live.is_some(),
+        };
+        let due = self.rendered.iter().filter(differs);
+        due.map(|object| object.id.clone()).collect()
+    }
+}
+
+impl Keyspaces {
+    pub(super) async fn compare_objects(
+        &self,
+        keyspace: &KvKeyspace,
+        observed: &Observed,
+        clusters: &BTreeMap<String, Connected>,
+    ) -> Result<Objects, Error> {
+        let stored = self.read_secret(&credentials_name(keyspace)).await?;
+        let mut objects = Objects {
+            are_orphaned: (stored.iter()).any(|it| render::is_orphaned(keyspace, &it.metadata)),
+            ..Objects::default()
+        };
+        if keyspace.metadata.deletion_timestamp.is_some() || validate(keyspace).is_err() {
+            return Ok(objects);
+        }
+        // A cluster outside a pool may have no authentication, so it must sign nothing.
+        let pooled = |name| {
+            clusters
+                .get(name)
+                .filter(|it| it.tls.client.authority_secret_name.is_some())
+        };
+        let places = placed(keyspace, observed);
+        for (partition, place) in keyspace.spec.partitions.iter().zip(&places) {
+            if let Some(cluster) = pooled(&place.cluster) {
+                let service = render::service(keyspace, partition, cluster.selector.clone());
+                objects.rendered.push(service.map_err(Error::Refused)?);
+            }
+        }
+        let used = places
+            .iter()
+            .flat_map(|it| [&it.cluster].into_iter().chain(&it.moving_to));
+        let pool = used.clone().filter_map(pooled);
+        let pool = Vec::from_iter(pool.map(|it| (&it.authorities, &it.tls)));
+        // The bundle must not lose the CA of a cluster that could not be read.
+        let is_unreadable = |name| matches!(observed.homes.get(name), Some(Home::Unreadable(_)));
+        if !pool.is_empty() && !{ used }.any(is_unreadable) {
+            let stored = stored.filter(|it| render::owns(keyspace, &it.metadata));
+            let holder = (&*client_name(keyspace), stored.as_ref());
+            let wanted = TenantCredentials::wanted(&pool, holder, self.clock.now().0 / 1000);
+            match wanted.map_err(|error| Error::Refused(error.to_string()))? {
+                Some(wanted) => {
+                    let secrets = self.secrets(keyspace, &wanted, stored.as_ref()).await?;
+                    objects.rendered.extend(secrets);
+                }
+                None => objects.lacks_signer = true,
+            }
+        }
+        objects.live = read_objects(&self.client, &self.namespace, &objects.rendered).await?;
+        Ok(objects)
+    }
+
+    /// Renders the credentials. Their copies follow once the original is stored and lists them.
+    async fn secrets(
+        &self,
+        keyspace: &KvKeyspace,
+        wanted: &TenantCredentials,
+        stored: Option<&Secret>,
+    ) -> Result<Vec<Object>, Error> {
+        let specs = keyspace.spec.client_secrets.iter();
+        let copies = BTreeSet::from_iter(specs.flat_map(ClientSecretSpec::secret_names));
+        let listed = stored.and_then(|it| it.annotations().get(COPIES));
+        let listed = listed.iter().flat_map(|it| it.split_terminator(','));
+        let listed = BTreeSet::from_iter(listed.map(str::to_owned));
+        let mut surplus = BTreeSet::new();
+        for name in listed.difference(&copies) {
+            let live = self.read_secret(name).await?;
+            let is_ours = live.is_some_and(|it| render::owns(keyspace, &it.metadata));
+            if is_ours && *name != credentials_name(keyspace) {
+                surplus.insert(name.clone());
+            }
+        }
+        let original = render::credentials(keyspace, wanted, &(&copies | &surplus));
+        let mut objects = vec![original.map_err(Error::Refused)?];
+        if TenantCredentials::stored(stored).as_ref() == Some(wanted) && copies.is_subset(&listed) {
+            objects.extend(render::copies(keyspace, wanted, surplus).map_err(Error::Refused)?);
+        }
+        Ok(objects)
+    }
+
+    async fn read_secret(&self, name: &str) -> Result<Option<Secret>, Error> {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
+        let doing = format!("Secret {name} cannot be read");
+        call(&doing, secrets.get_opt(name)).await
+    }
+
+    pub(super) async fn ensure_object(
+        &self,
+        keyspace: &KvKeyspace,
+        objects: &Objects,
+        id: &str,
+    ) -> Result<(), Error> {
+        let wanted = objects.rendered.iter().find(|object| object.id == id);
+        let wanted = wanted.ok_or_else(|| Error::Conflict(format!("{id} was not rendered")))?;
+        let live = objects.live.get(id).map(|it| &it["metadata"]);
+        let is_ours = |metadata: &Value| {
+            serde_json::from_value(metadata.clone()).is_ok_and(|it| render::owns(keyspace, &it))
+        };
+        if live.is_some_and(|it| !is_ours(it)) {
+            return Err(Error::Refused(format!(
+                "{id} exists and does not belong to this keyspace. Remove it, or choose another \
+                 name"
+            )));
+        }
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.client.clone(), &self.namespace, &wanted.resource);
+        let Some(body) = &wanted.body else {
+            let uid = live.and_then(|it| it["uid"].as_str()).unwrap_or_default();
+            return delete(&api, &wanted.name, uid, DeleteParams::background()).await;
+        };
+        let params = PatchParams::apply(FIELD_MANAGER).force();
+        let (params, change) = (params.validation_strict(), Patch::Apply(body));
+        let write = api.patch(&wanted.name, &params, &change);
+        call(&format!("{id} cannot be applied"), write).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! The client CA that several clusters share, through `spec.tls.client.authoritySecretName`.
+//!
+//! Each cluster keeps a copy in its own CA Secret. When the shared CA differs from that copy, the
+//! cluster rotates to it in the usual phases. A cluster that is due to rotate first replaces the
+//! shared CA, so the whole pool follows. The shared Secret has no owner and outlives the clusters.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::json;
+
+use super::super::Error;
+use super::super::access::call;
+use super::super::apply::{merge, post};
+use super::super::names::{FIELD_MANAGER, Names};
+use super::super::platform::Kubernetes;
+use super::cluster_names;
+use super::store::{CURRENT, annotation, entry, read_authority};
+use crate::certificates::{Authority, ClusterNames, Issued, Use};
+use crate::crd::TlsSpec;
+
+/// Annotation of the shared Secret. A Secret without it is never used or overwritten.
+const SHARED: &str = "quorate.dev/shared-ca";
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) name: String,
+    pub(super) secret: Option<Secret>,
+}
+
+impl Shared {
+    pub(super) fn holds(&self, authority: Option<&Authority>) -> bool {
+        let secret = self.secret.as_ref();
+        let is_stored =
+            |it: &Authority| entry(secret, CURRENT.0) == Some(it.kept().certificate_pem.as_bytes());
+        annotation(secret, SHARED).is_some() && authority.is_some_and(is_stored)
+    }
+}
+
+/// Returns the additional names of the client port's certificate. In a pool, they cover every
+/// Service of the namespace, so that a new keyspace needs no new certificate.
+pub(super) fn extra_names(names: &Names, spec: &TlsSpec) -> Vec<String> {
+    let mut extra = spec.client.extra_names.clone();
+    if spec.client.authority_secret_name.is_some() {
+        let services = format!("*.{}.svc", names.namespace);
+        extra.extend(names.domain.iter().map(|it| format!("{services}.{it}")));
+        extra.push(services);
+    }
+    extra
+}
+
+impl Kubernetes {
+    /// Returns the shared CA. If it is missing or equals `current`, it is generated first.
+    pub(super) async fn take_shared(
+        &self,
+        names: &Names,
+        (shared, current): (&Shared, Option<&Authority>),
+        now_s: i64,
+        life_s: i64,
+    ) -> Result<Issued, Error> {
+        let (name, live) = (&shared.name, shared.secret.as_ref());
+        if live.is_some() && annotation(live, SHARED).is_none() {
+            return Err(Error::Refused(format!(
+                "Secret {name} exists and is not a shared CA of the operator. Set \
+                 spec.tls.client.authoritySecretName to another name"
+            )));
+        }
+        if let Some(stored) = read_authority(live, CURRENT)?
+            && !shared.holds(current)
+        {
+            return Ok(stored.kept().clone());
+        }
+        let subject = ClusterNames {
+            cluster: name.clone(),
+            ..cluster_names(names)
+        };
+        let made = Authority::create(&subject, Use::Client, now_s, life_s);
+        let made = made.map_err(|error| Error::Refused(error.to_string()))?;
+        self.write_shared(shared, made.kept()).await?;
+        Ok(made.kept().clone())
+    }
+
+    /// Fails with a conflict if another cluster has written the Secret since it was read.
+    async fn write_shared(&self, shared: &Shared, authority: &Issued) -> Result<(), Error> {
+        let entries = [
+            (CURRENT.0, &authority.certificate_pem),
+            (CURRENT.1, &authority.key_pem),
+        ];
+        let data = entries.map(|(key, pem)| (key.to_owned(), ByteString(pem.clone().into_bytes())));
+        let (name, data, secrets) = (&shared.name, BTreeMap::from(data), self.secrets());
+        let doing = format!("Secret {name} cannot be written");
+        if let Some(live) = &shared.secret {
+            let metadata = json!({
+                "uid": live.metadata.uid,
+                "resourceVersion": live.metadata.resource_version,
+            });
+            let change = json!({"metadata": metadata, "data": data});
+            return merge(&secrets, name, &change, &doing).await.map(drop);
+        }
+        let one = |key: &str, value: &str| Some([(key.to_owned(), value.to_owned())].into());
+        let secret = Secret {
+            metadata: ObjectMeta {
+                name: Some(name.clone()),
+                labels: one("app.kubernetes.io/managed-by", FIELD_MANAGER),
+                annotations: one(SHARED, "true"),
+                ..ObjectMeta::default()
+            },
+            data: Some(data),
+            ..Secret::default()
+        };
+        call(&doing, secrets.create(&post(), &secret)).await?;
+        Ok(())
+    }
+}

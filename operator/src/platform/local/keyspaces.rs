@@ -1,0 +1,217 @@
+//! The reconcile loop of the keyspaces in a local manifest.
+//!
+//! A local keyspace has no certificate, so its client is the user with its name. It has no stored
+//! status either: each pass reads all clusters, and finds the partitions there.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kube::ResourceExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::manifest::{self as local_manifest, Manifest};
+use super::{Ended, Ports, Until};
+use crate::crd::{FINALIZER, KvClusterStatus, KvKeyspace, RetentionPolicy};
+use crate::keyspace::{self, Cluster, Home, Observed, Problem, Reason, Step};
+use crate::manifest;
+use crate::platform::io::now;
+use crate::platform::keyspaces::{Contact, apply};
+use crate::platform::members::{Error, Members};
+use crate::seen::Seen;
+
+const SOON: Duration = Duration::from_millis(50);
+const IDLE: Duration = Duration::from_millis(500);
+
+/// The last report of a cluster.
+#[derive(Clone)]
+pub(super) struct Sighting {
+    ports: Ports,
+    pub status: KvClusterStatus,
+    pub is_converged: bool,
+}
+
+impl Sighting {
+    pub fn new(ports: Ports) -> Sighting {
+        Sighting {
+            ports,
+            status: KvClusterStatus::default(),
+            is_converged: false,
+        }
+    }
+}
+
+/// What one pass over the keyspaces has found.
+#[derive(Clone, Copy, Debug)]
+pub enum KeyspaceProgress<'a> {
+    /// The state of one keyspace, and the message of its condition `Ready` unless it is settled.
+    Keyspace(&'a str, &'a crate::crd::KvKeyspaceStatus, Option<&'a str>),
+    /// Why the keyspaces of the manifest are not applied.
+    Invalid(&'a str),
+}
+
+/// Returns the keyspaces of a manifest, which may use these clusters.
+pub(super) fn read(manifest: &Manifest, clusters: &[String]) -> Result<Vec<KvKeyspace>, String> {
+    let file = manifest.path().display().to_string();
+    let mut all = manifest::keyspaces(&file, &manifest.text).map_err(|it| it.to_string())?;
+    for keyspace in &mut all {
+        (keyspace.metadata.uid, keyspace.metadata.finalizers) =
+            (None, Some(vec![FINALIZER.to_owned()]));
+        check(keyspace, manifest, clusters)
+            .map_err(|why| format!("{file}: KvKeyspace {}: {why}.", keyspace.name_any()))?;
+    }
+    Ok(all)
+}
+
+fn check(keyspace: &KvKeyspace, manifest: &Manifest, clusters: &[String]) -> Result<(), String> {
+    let (name, spec) = (keyspace.name_any(), &keyspace.spec);
+    if !spec.client_secrets.is_empty() || spec.when_deleted == RetentionPolicy::Delete {
+        return Err(
+            "spec.clientSecrets and `whenDeleted: Delete` need Kubernetes; remove them".into(),
+        );
+    }
+    keyspace::validate(keyspace)?;
+    for cluster in spec.partitions.iter().map(|it| &it.cluster) {
+        if !clusters.contains(cluster) {
+            return Err(format!(
+                "no KvCluster {cluster} is running; add it to the manifest, and start again"
+            ));
+        }
+        let found = local_manifest::parse(manifest.path(), &manifest.text, Some(cluster))?;
+        let auth = found.spec.auth.filter(|it| it.enabled);
+        if !auth.is_some_and(|auth| auth.users.iter().flatten().any(|it| it.name == name)) {
+            return Err(format!(
+                "its local client is the user {name}; enable spec.auth in KvCluster {cluster}, and \
+                 add that user with a password"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Runs until `until` says so.
+pub(super) async fn run(
+    (manifest, names): (&mut Manifest, &[String]),
+    sightings: &RefCell<BTreeMap<String, Sighting>>,
+    until: Until,
+    mut report: impl FnMut(KeyspaceProgress<'_>),
+) -> Ended {
+    let deadline = until.limit.map(|limit| Instant::now() + limit);
+    let (mut keyspaces, mut has_started) = (read(manifest, names), false);
+    loop {
+        if manifest.refresh() {
+            keyspaces = read(manifest, names);
+        }
+        let clusters = sightings.borrow().clone();
+        let behind = clusters.iter().find(|(_, it)| !it.is_converged);
+        let mut waiting_for = behind.map(|(name, _)| format!("cluster {name}"));
+        has_started |= waiting_for.is_none();
+        match &keyspaces {
+            Err(why) => {
+                report(KeyspaceProgress::Invalid(why));
+                waiting_for = Some(why.clone());
+            }
+            Ok(all) => {
+                for keyspace in all.iter().filter(|_| has_started) {
+                    waiting_for = pass(keyspace, &clusters, &mut report).await.or(waiting_for);
+                }
+            }
+        }
+        match waiting_for {
+            None if until.converged => return Ended::Converged,
+            None => sleep(IDLE).await,
+            Some(waiting_for) if deadline.is_some_and(|it| Instant::now() >= it) => {
+                return Ended::TimedOut { waiting_for };
+            }
+            Some(_) => sleep(SOON).await,
+        }
+    }
+}
+
+/// Returns what the keyspace waits for, if anything.
+async fn pass(
+    keyspace: &KvKeyspace,
+    clusters: &BTreeMap<String, Sighting>,
+    report: &mut impl FnMut(KeyspaceProgress<'_>),
+) -> Option<String> {
+    let (name, mut keyspace) = (keyspace.name_any(), keyspace.clone());
+    let (mut observed, mut contacts) = (Observed::default(), BTreeMap::new());
+    for (cluster, sighting) in clusters {
+        let (home, contact) = observe(cluster, sighting, &name).await;
+        observed.homes.insert(cluster.clone(), home);
+        contacts.insert(cluster.clone(), contact);
+    }
+    let mut plan = keyspace::Plan::default();
+    plan.problems
+        .extend(clusters.keys().filter_map(|it| observed.stored(it).err()));
+    if plan.problems.is_empty() {
+        keyspace.status.get_or_insert_default().partitions =
+            keyspace::rediscovered(&keyspace, &observed);
+        keyspace.status.get_or_insert_default().partitions = keyspace::placed(&keyspace, &observed);
+        plan = keyspace::plan(&keyspace, &observed);
+    }
+    let mut tell = |plan: &keyspace::Plan| {
+        let (status, reason) = keyspace::status(&keyspace, (&observed, plan), now());
+        let message = status.conditions.first().filter(|_| !reason.is_settled());
+        let message = message.map(|it| it.message.clone());
+        report(KeyspaceProgress::Keyspace(
+            &name,
+            &status,
+            message.as_deref(),
+        ));
+        message
+    };
+    if plan.steps.iter().any(Step::is_move) {
+        tell(&plan);
+    }
+    for step in plan.steps.clone() {
+        let Step::Call(call) = step else { continue };
+        let (reason, message) = match apply(&mut contacts, &call).await {
+            Ok(()) => continue,
+            Err(Error::NotYet(why)) => (Reason::Moving, format!("{why}.")),
+            Err(error) => (Reason::StepFailed, format!("{error}.")),
+        };
+        plan.problems.push(Problem { reason, message });
+    }
+    if !plan.problems.is_empty() {
+        sleep(IDLE).await;
+    }
+    tell(&plan)
+}
+
+async fn observe(name: &str, sighting: &Sighting, keyspace: &str) -> (Home, Contact<Ports>) {
+    let Sighting { ports, status, .. } = sighting;
+    let mut contact = Contact {
+        cluster: name.to_owned(),
+        members: Members::new(*ports),
+        slot: crate::ids::Slot(0),
+    };
+    let mut listed = Seen::Unknown("no member is ready".to_owned());
+    for member in status.members.iter().filter(|it| it.ready) {
+        contact.slot = member.ordinal;
+        listed = contact
+            .read(keyspace)
+            .await
+            .map_or_else(|it| Seen::Unknown(it.to_string()), Seen::Known);
+        if listed.known().is_some() {
+            break;
+        }
+    }
+    let endpoints = status
+        .members
+        .iter()
+        .map(|it| format!("http://{}", ports.client(it.ordinal)));
+    let cluster = Cluster {
+        is_deleting: false,
+        exists: true,
+        // Local clusters have no CA, so they all belong to one pool.
+        authority: Some(String::new()),
+        archived: status
+            .backup
+            .as_ref()
+            .map(|it| it.last_revision.unwrap_or(0)),
+        endpoints: endpoints.collect(),
+        listed,
+    };
+    (Home::Found(Box::new(cluster)), contact)
+}

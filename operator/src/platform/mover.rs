@@ -1,0 +1,197 @@
+//! Performs the steps that `keyspace/moving.rs` decides. The operator, `quorate up`, the CLI and
+//! the simulator all move keyspaces with this code.
+//!
+//! Must not know: how a cluster is reached.
+
+use futures_util::future::join;
+use quorate_api::keyspace::v1::move_request::{Empty, Import, Step};
+use quorate_api::keyspace::v1::{self as pb, Stage};
+
+use crate::keyspace::moving::{Next, Order, Outcome, next, prepare};
+
+/// The calls of `quorate.keyspace.v1.Keyspaces` to one cluster.
+pub trait Side {
+    /// Why a call has failed.
+    type Error;
+    /// Calls `List`.
+    fn list(
+        &mut self,
+        request: pb::ListRequest,
+    ) -> impl Future<Output = Result<pb::ListResponse, Self::Error>>;
+    /// Calls `Set`.
+    fn set(&mut self, request: pb::SetRequest) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Calls `Export`.
+    fn export(
+        &mut self,
+        request: pb::ExportRequest,
+    ) -> impl Future<Output = Result<pb::ExportResponse, Self::Error>>;
+    /// Calls `Move`.
+    fn step(&mut self, request: pb::MoveRequest) -> impl Future<Output = Result<(), Self::Error>>;
+}
+
+/// One attempt to move a keyspace. It may be dropped at any point, and repeated.
+pub struct Mover<'a, S> {
+    /// The move.
+    pub order: &'a Order,
+    /// The cluster that the keyspace leaves.
+    pub source: &'a mut S,
+    /// The cluster that it moves to.
+    pub target: &'a mut S,
+}
+
+impl<S: Side> Mover<'_, S> {
+    /// Takes steps until the move ends or `go_on` returns false. That is given the bytes that are
+    /// copied and their total, and is not asked while the source is frozen.
+    pub async fn run(mut self, go_on: impl FnMut(u64, u64) -> bool) -> Result<Outcome, S::Error> {
+        let mut may_be_frozen = false;
+        let outcome = self.take_steps(&mut may_be_frozen, go_on).await;
+        if may_be_frozen && !matches!(outcome, Ok(Outcome::Moved | Outcome::Canceled)) {
+            // If this fails too, the source's leader thaws the keyspace.
+            let _ = self.thaw().await;
+        }
+        outcome
+    }
+
+    async fn take_steps(
+        &mut self,
+        may_be_frozen: &mut bool,
+        mut go_on: impl FnMut(u64, u64) -> bool,
+    ) -> Result<Outcome, S::Error> {
+        let mut is_caught_up = false;
+        loop {
+            let target = self.target.list(self.listing()).await?;
+            let source = self.source.list(self.listing()).await?;
+            let next = next(
+                self.order,
+                &source,
+                &target,
+                std::mem::take(&mut is_caught_up),
+            );
+            let [from, to] =
+                [&source, &target].map(|it| it.keyspaces.first().cloned().unwrap_or_default());
+            let is_active = from.stage() == Stage::Active;
+            *may_be_frozen |= !is_active;
+            let is_readable = match next {
+                Next::Stop(outcome) => return Ok(outcome),
+                Next::Source(step) => {
+                    *may_be_frozen = true;
+                    self.source.step(self.request(&from, step)).await?;
+                    true
+                }
+                _ if is_active && !go_on(to.used_bytes, from.used_bytes) => {
+                    return Ok(Outcome::Unfinished);
+                }
+                Next::Target(step) => self
+                    .target
+                    .step(self.request(&to, step))
+                    .await
+                    .map(|()| true)?,
+                Next::Configure(request) => self.target.set(request).await.map(|()| true)?,
+                Next::Copy(progress) => {
+                    let copied = self.copy(&to, progress).await?;
+                    is_caught_up = copied == Some(true);
+                    copied.is_some()
+                }
+                Next::Verify(progress) => match self.verify(&to, progress).await? {
+                    Some(false) => return Ok(Outcome::Failed(DIFFERENT.to_owned())),
+                    same => same.is_some(),
+                },
+            };
+            if !is_readable {
+                // A compaction of the source has overtaken the copy.
+                self.thaw().await?;
+                self.target
+                    .step(self.request(&to, prepare(&source, &from)))
+                    .await?;
+            }
+        }
+    }
+
+    /// Returns whether the page has completed the round, or `None` if it is no longer readable.
+    async fn copy(
+        &mut self,
+        to: &pb::Keyspace,
+        mut progress: pb::Progress,
+    ) -> Result<Option<bool>, S::Error> {
+        let request = pb::ExportRequest {
+            name: self.order.name.clone(),
+            since: progress.since,
+            revision: progress.revision,
+            from: progress.next.take(),
+            bytes_max: u64::MAX,
+        };
+        let read = self.source.export(request).await?;
+        if read.unreadable {
+            return Ok(None);
+        }
+        progress.pages += u32::from(read.page.as_ref().is_some_and(|it| !it.entries.is_empty()));
+        progress.next = read.next;
+        let is_complete = progress.next.is_none();
+        self.import(to, read.page, progress).await?;
+        Ok(Some(is_complete))
+    }
+
+    /// Returns whether the checksums match, or `None` if the source's is no longer readable.
+    async fn verify(
+        &mut self,
+        to: &pb::Keyspace,
+        mut progress: pb::Progress,
+    ) -> Result<Option<bool>, S::Error> {
+        let checksum_at = |revision| pb::ExportRequest {
+            name: self.order.name.clone(),
+            revision,
+            ..pb::ExportRequest::default()
+        };
+        let (theirs, ours) = (checksum_at(progress.revision), checksum_at(0));
+        let (theirs, ours) = join(self.source.export(theirs), self.target.export(ours)).await;
+        let (theirs, ours) = (theirs?, ours?);
+        if theirs.unreadable {
+            return Ok(None);
+        }
+        // This fails if another mover has changed the target, so a difference is a real one.
+        progress.verified = theirs == ours;
+        self.import(to, None, progress).await?;
+        Ok(Some(theirs == ours))
+    }
+
+    async fn import(
+        &mut self,
+        to: &pb::Keyspace,
+        page: Option<pb::Page>,
+        progress: pb::Progress,
+    ) -> Result<(), S::Error> {
+        let progress = Some(progress);
+        self.target
+            .step(self.request(to, Step::Import(Import { page, progress })))
+            .await
+    }
+
+    async fn thaw(&mut self) -> Result<(), S::Error> {
+        let source = self.source.list(self.listing()).await?;
+        match source.keyspaces.first() {
+            Some(from) if from.stage() == Stage::Frozen && from.move_id == self.order.id => {
+                self.source
+                    .step(self.request(from, Step::Thaw(Empty {})))
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn listing(&self) -> pb::ListRequest {
+        let name = self.order.name.clone();
+        pb::ListRequest { name }
+    }
+
+    fn request(&self, read: &pb::Keyspace, step: Step) -> pb::MoveRequest {
+        pb::MoveRequest {
+            name: self.order.name.clone(),
+            generation: read.generation,
+            move_id: self.order.id,
+            step: Some(step),
+        }
+    }
+}
+
+const DIFFERENT: &str = "the checksum of the copy differs from the source's. Compare the members \
+    of each cluster with `quorate hashkv`, cancel the move, and start it again";

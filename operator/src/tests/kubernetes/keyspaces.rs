@@ -1,0 +1,267 @@
+//! Runs the passes of a `KvKeyspace` and of its cluster against the in-process API server.
+
+use std::sync::Arc;
+
+use quorate_api::tls::verify::{accepts_callee, accepts_caller};
+use quorate_api::tls::{Certificate, files};
+use serde_json::{Value, json};
+
+use super::api::{FAULTS, NAMESPACE, collection, make, merge};
+use super::auth::{enable, set_password};
+use super::certificates::entry;
+use super::passes::{ALLOWED, Operator, condition, message, names};
+use super::sets::{Around, CALL_FAULTS, apply_cluster_with, edit, now_s};
+use crate::keyspace::Reason;
+use crate::platform::kubernetes::Clock;
+use crate::platform::kubernetes::keyspace::Keyspaces;
+use crate::tests::settings::member_settings;
+
+async fn serving<'a>(around: &'a Around, client_tls: Value) -> Operator<'a> {
+    apply_cluster_with(around, 1, &json!({"client": client_tls}));
+    enable(around);
+    set_password(around, "root", "r");
+    let mut operator = Operator::new(around);
+    operator.converged().await;
+    operator
+}
+
+async fn pool(around: &Around) -> Operator<'_> {
+    serving(around, json!({"authoritySecretName": "pool-ca"})).await
+}
+
+fn apply(around: &Around, more: Value) {
+    let mut spec = json!({"partitions": [{"name": "main", "cluster": "orders", "quota": "1Mi"}]});
+    merge(&mut spec, &more);
+    let object = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "KvKeyspace",
+        "metadata": {"name": "shop", "namespace": NAMESPACE}, "spec": spec});
+    make(&mut around.api.store(), "kvkeyspaces", object);
+}
+
+fn change(around: &Around, spec: Value) {
+    let change = json!({"spec": spec});
+    around.api.store().edit("kvkeyspaces", "shop", &change);
+}
+
+fn delete(around: &Around, resource: &str, name: &str) {
+    let mut store = around.api.store();
+    let path = format!("{}/{name}", collection(resource));
+    let live = store.objects[&path].clone();
+    store.mark_deleted(&path, &live);
+}
+
+/// Runs enough passes for any change, and returns the last reason, or `None` after the deletion.
+async fn settle(around: &Around) -> Option<Reason> {
+    let keyspaces = Keyspaces {
+        client: around.api.client(),
+        namespace: NAMESPACE.to_owned(),
+        domain: None,
+        settings: member_settings,
+        clock: Clock::default(),
+    };
+    let mut reason = None;
+    for _ in 0..8 {
+        match keyspaces.reconcile("shop").await {
+            Ok(None) => return collect_garbage(around),
+            Ok(Some(pass)) if pass.reason.is_settled() => return Some(pass.reason),
+            Ok(Some(pass)) => reason = Some(pass.reason),
+            Err(_) => reason = Some(Reason::StepFailed),
+        }
+    }
+    reason
+}
+
+fn collect_garbage(around: &Around) -> Option<Reason> {
+    let is_owned = |it: &Value| it["metadata"]["ownerReferences"][0]["kind"] == "KvKeyspace";
+    around.api.store().objects.retain(|_, it| !is_owned(it));
+    None
+}
+
+fn clients(around: &Around) -> Option<Vec<String>> {
+    let settings = around.group().keyspaces.get("shop")?.settings.clone();
+    Some(settings?.clients)
+}
+
+/// Checks that the tenant and the member accept each other, and returns the tenant's certificate.
+fn handshake(around: &Around) -> Certificate {
+    let member = around.group().files[&0]["client"].clone();
+    let tenant = |key| entry(&around.api.store(), "shop-credentials", key);
+    let chain = |pem: &[u8]| files::certificates("pem", pem).unwrap();
+    let roots = |pem: &[u8]| Arc::new(files::roots("pem", &chain(pem)).unwrap());
+    let (leaf, host) = (chain(&tenant("tls.crt")), "shop-main.data.svc");
+    accepts_caller(&roots(&member["ca.crt"]), &leaf, now_s()).unwrap();
+    let served = chain(&member["tls.crt"]);
+    accepts_callee(&roots(&tenant("ca.crt")), &served, host, now_s()).unwrap();
+    Certificate::parse(&leaf[0]).unwrap()
+}
+
+#[tokio::test]
+async fn a_keyspace_gets_its_partition_service_and_certificate_and_is_then_left_alone() {
+    let around = Around::new().await;
+    apply(&around, json!({"limits": {"requestsPerSecond": 5}}));
+    assert_eq!(settle(&around).await, Some(Reason::ClusterNotFound));
+    pool(&around).await;
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    let settings = around.group().keyspaces["shop"].settings.clone().unwrap();
+    assert_eq!(settings.quota_bytes, 1 << 20);
+    assert_eq!(settings.requests_per_second, 5);
+    assert_eq!(settings.clients, [handshake(&around).common_name.unwrap()]);
+    let services = around.api.store().all("services");
+    let selector = |name: &str| &services[name]["spec"]["selector"];
+    assert_eq!(selector("shop-main"), selector("orders-client"));
+
+    let before = (around.api.store().writes, around.group().calls);
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    assert_eq!((around.api.store().writes, around.group().calls), before);
+    change(&around, json!({"suspend": true}));
+    assert_eq!(settle(&around).await, Some(Reason::Suspended));
+    let settings = around.group().keyspaces["shop"].settings.clone();
+    assert!(settings.unwrap().suspended);
+    for (verb, resource) in &around.api.store().calls {
+        let is_allowed = |it: &(&str, &[&str])| it.0 == resource && it.1.contains(&&**verb);
+        assert!(ALLOWED.iter().any(is_allowed), "{verb} {resource}");
+    }
+}
+
+#[tokio::test]
+async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
+    let around = Around::new().await;
+    pool(&around).await;
+    let live = async || {
+        let secrets = json!([{"name": "copy", "format": "VCluster"}]);
+        apply(
+            &around,
+            json!({"whenDeleted": "Delete", "clientSecrets": secrets}),
+        );
+        assert_eq!(settle(&around).await, Some(Reason::Ready));
+        let name = handshake(&around).common_name.unwrap();
+        assert_eq!(clients(&around), Some(vec![name]));
+        let key = |secret| entry(&around.api.store(), secret, "tls.key");
+        assert_eq!(key("copy"), key("shop-credentials"));
+        delete(&around, "kvkeyspaces", "shop");
+        assert_eq!(settle(&around).await, None);
+        assert_eq!(clients(&around), None);
+    };
+    let counts = || (around.api.store().writes, around.group().calls);
+    let before = counts();
+    live().await;
+    let (writes, calls) = (counts().0 - before.0, counts().1 - before.1);
+    for (offset, fault) in (0..writes).flat_map(|at| FAULTS.map(|it| (at, it))) {
+        let at = counts().0 + offset;
+        around.api.store().fault = Some((at, fault));
+        live().await;
+    }
+    for (offset, fault) in (0..calls).flat_map(|at| CALL_FAULTS.map(|it| (at, it))) {
+        let at = counts().1 + offset;
+        around.group().call_fault = Some((at, fault));
+        live().await;
+    }
+}
+
+#[tokio::test]
+async fn retained_keys_have_no_client_until_a_new_resource_adopts_them() {
+    let around = Around::new().await;
+    pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    let first = clients(&around);
+    delete(&around, "kvkeyspaces", "shop");
+    assert_eq!(settle(&around).await, None);
+    assert_eq!(clients(&around), Some(Vec::new()));
+
+    // A resource that has not adopted the keys must not delete them.
+    apply(&around, json!({"whenDeleted": "Delete"}));
+    assert_eq!(settle(&around).await, Some(Reason::AdoptionRequired));
+    delete(&around, "kvkeyspaces", "shop");
+    assert_eq!(settle(&around).await, None);
+    assert_eq!(clients(&around), Some(Vec::new()));
+
+    apply(&around, json!({"adopt": true}));
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    assert_ne!(clients(&around), first);
+    around.group().keyspaces.clear();
+    assert_eq!(settle(&around).await, Some(Reason::PartitionLost));
+    assert_eq!(clients(&around), None);
+}
+
+#[tokio::test]
+async fn copies_follow_the_spec_and_foreign_secrets_are_not_touched() {
+    let around = Around::new().await;
+    pool(&around).await;
+    let copy = |name: &str| json!({"clientSecrets": [{"name": name, "format": "HyperShift"}]});
+    apply(&around, copy("first"));
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    let read = |secret, key| entry(&around.api.store(), secret, key);
+    let key = read("shop-credentials", "tls.key");
+    assert_eq!(read("first", "etcd-client.key"), key);
+    change(&around, copy("root"));
+    assert_eq!(settle(&around).await, Some(Reason::StepFailed));
+    change(&around, copy("second"));
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    assert!(!names(&around, "secrets").contains(&"first".to_owned()));
+    assert_eq!(read("second", "etcd-client.key"), key);
+    assert_eq!(read("root", "password"), b"r");
+}
+
+#[tokio::test]
+async fn a_deleted_cluster_serves_until_its_keyspaces_are_deleted() {
+    let around = Around::new().await;
+    let mut operator = pool(&around).await;
+    apply(&around, json!({}));
+    settle(&around).await;
+    delete(&around, "kvclusters", "orders");
+    operator.passes(10).await;
+    assert!(message(&around, "Reconciling").contains("shop"));
+    assert_eq!(settle(&around).await, Some(Reason::Ready));
+    // As in the deletion of a namespace, the members stop before the keyspace is released.
+    delete(&around, "kvkeyspaces", "shop");
+    operator.converged().await;
+    assert_eq!(names(&around, "pods"), Vec::<String>::new());
+    assert_eq!(settle(&around).await, None);
+}
+
+#[tokio::test]
+async fn a_cluster_joins_a_pool_and_its_tenant_is_accepted_throughout_each_rotation() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, json!({})).await;
+    apply(&around, json!({}));
+    assert_eq!(settle(&around).await, Some(Reason::ClusterNotInPool));
+    assert!(!names(&around, "secrets").contains(&"shop-credentials".to_owned()));
+    let pod = || around.api.store().all("pods")["orders-0"]["metadata"]["uid"].clone();
+    let (first_pod, mut issuers) = (pod(), Vec::new());
+    for token in ["join", "rotate"] {
+        let request = format!("ca,token={token},grace=0s");
+        let metadata = json!({"annotations": {"quorate.dev/rotate-certificates": request}});
+        let spec = json!({"tls": {"client": {"authoritySecretName": "pool-ca"}}});
+        edit(&around, &json!({"metadata": metadata, "spec": spec}));
+        for _ in 0..80 {
+            operator.pass().await;
+            assert_eq!(settle(&around).await, Some(Reason::Ready));
+            // The server certificate covers the Service only once the cluster has joined.
+            if token == "rotate" {
+                handshake(&around);
+            }
+        }
+        assert_eq!(condition(&around, "TLSReady").1, "Ready");
+        let authority = |secret| entry(&around.api.store(), secret, "ca.crt");
+        assert_eq!(authority("orders-client-ca"), authority("pool-ca"));
+        assert_eq!(authority("shop-credentials"), authority("pool-ca"));
+        issuers.push(handshake(&around).issuer);
+    }
+    assert_ne!(issuers[0], issuers[1]);
+    assert_eq!(pod(), first_pod);
+}
+
+#[tokio::test]
+async fn a_foreign_secret_is_never_used_as_the_shared_ca() {
+    let around = Around::new().await;
+    let mut operator = serving(&around, json!({})).await;
+    let before = around.api.store().all("secrets");
+    let tls = json!({"client": {"authoritySecretName": "orders-peer-ca"}});
+    edit(&around, &json!({"spec": {"tls": tls}}));
+    for _ in 0..3 {
+        operator.try_pass().await;
+    }
+    let conditions = around.api.store().all("kvclusters")["orders"]["status"].to_string();
+    assert!(conditions.contains("is not a shared CA"), "{conditions}");
+    assert_eq!(around.api.store().all("secrets"), before);
+}

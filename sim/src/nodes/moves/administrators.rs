@@ -1,0 +1,299 @@
+//! Creates the keyspaces, and moves and reroutes them with the production code.
+//!
+//! Two administrators work on each keyspace with opposite wishes. Their calls can be lost or arrive
+//! late, and they can stop at any step.
+
+use super::writers::WRITERS;
+use super::{MOVED, Pair, ROUTED};
+use crate::nodes::world::{World, sleep_ms};
+use crate::violation::{Violation, ensure};
+use quorate_api::keyspace::v1 as pb;
+use quorate_api::keyspace::v1::move_request::Step;
+use quorate_base::env::Rng;
+use quorate_base::env::sim::Tape;
+use quorate_base::env::threads::wait;
+use quorate_kv::keyspace::{KeyspaceOp, Settings};
+use quorate_kv::{Interval, RangeRequest};
+use quorate_node::client::{Client, Terms};
+use quorate_node::sim::{
+    Code, Status, export_keyspace, list_keyspaces, move_keyspace, set_keyspace,
+};
+use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id, route_change};
+use quorate_raft::mark;
+use std::sync::Arc;
+
+/// Root's connection to one cluster.
+struct Link {
+    world: Arc<World>,
+    tape: Tape,
+}
+
+fn links(worlds: &Pair) -> [Link; 2] {
+    worlds.clone().map(|world| Link {
+        tape: Tape::new(world.random()),
+        world,
+    })
+}
+
+impl Link {
+    fn call<T: Send + 'static, F: Future<Output = Result<T, Status>>>(
+        &mut self,
+        call: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> Result<T, ()> {
+        let machine = super::any_serving(&self.world, &mut self.tape).ok_or(())?;
+        if !self.world.has_faults() || !self.tape.chance(self.world.options.operator_faults / 8) {
+            return machine.ask(call).and_then(Result::ok).ok_or(());
+        }
+        // The caller gives up, and the call arrives later.
+        self.world.spawn(move |world, tape| {
+            world.pause(tape, 5000);
+            machine.ask(call);
+        });
+        Err(())
+    }
+
+    fn read(&mut self, name: &str) -> Option<pb::ListResponse> {
+        let name = name.to_owned();
+        wait(self.list(pb::ListRequest { name })).ok()
+    }
+
+    fn save(&mut self, name: &str, generation: u64, routes: Option<pb::RouteChange>) -> Option<()> {
+        let settings = pb::Settings {
+            clients: vec![name.to_owned()],
+            ..pb::Settings::default()
+        };
+        let (name, settings) = (name.to_owned(), Some(settings));
+        wait(self.set(pb::SetRequest {
+            name,
+            generation,
+            settings,
+            routes,
+        }))
+        .ok()
+    }
+
+    /// Returns whether the keyspace exists. The call is never late.
+    fn create(&mut self, name: &'static str) -> bool {
+        let op = KeyspaceOp::Set {
+            name: name.into(),
+            generation: 0,
+            settings: Settings {
+                clients: [name.into()].into(),
+                ..Settings::default()
+            },
+            routes: None,
+        };
+        let create =
+            |it: Client| async move { it.call(Terms::default()).change_keyspace(op).await };
+        let answer = self.world.any_machine(&mut self.tape).ask(create);
+        answer.is_some_and(|it| it.map_or_else(|it| it.code == Code::AlreadyExists, |_| true))
+    }
+
+    fn remove(&mut self, keyspace: &pb::Keyspace) -> Option<()> {
+        let op = KeyspaceOp::Remove {
+            name: keyspace.name.as_str().into(),
+            generation: keyspace.generation,
+            deletes_keys: true,
+        };
+        let removed =
+            self.call(|it| async move { it.call(Terms::default()).change_keyspace(op).await });
+        removed.ok().map(drop)
+    }
+}
+
+impl Side for Link {
+    type Error = ();
+
+    async fn list(&mut self, request: pb::ListRequest) -> Result<pb::ListResponse, ()> {
+        self.call(|it| async move { list_keyspaces(it.call(Terms::default()), request).await })
+    }
+
+    async fn set(&mut self, request: pb::SetRequest) -> Result<(), ()> {
+        self.call(|it| async move {
+            set_keyspace(it.call(Terms::default()), request)
+                .await
+                .map(drop)
+        })
+    }
+
+    async fn export(&mut self, mut request: pb::ExportRequest) -> Result<pb::ExportResponse, ()> {
+        // Small pages, so that a round has several.
+        request.bytes_max = self.tape.between(1, 600);
+        self.call(|it| async move { export_keyspace(it.call(Terms::default()), request).await })
+    }
+
+    async fn step(&mut self, request: pb::MoveRequest) -> Result<(), ()> {
+        let is_activation = matches!(request.step, Some(Step::Activate(_)));
+        let is_after_freeze = matches!(request.step, Some(Step::Seal(_))) || is_activation;
+        if is_after_freeze && self.world.has_faults() && self.tape.chance(100) {
+            sleep_ms(self.tape.below(14_000));
+        }
+        self.call(|it| async move {
+            move_keyspace(it.call(Terms::default()), request)
+                .await
+                .map(drop)
+        })?;
+        mark!("keyspace: a move is completed", is_activation);
+        Ok(())
+    }
+}
+
+pub fn start(worlds: &Pair) {
+    for name in MOVED {
+        let (shared, mut first) = (worlds.clone(), links(worlds));
+        worlds[0].spawn(move |world, tape| {
+            // The movers start afterward, so that no late call creates a keyspace that has left.
+            while !first[0].create(name) {
+                if !world.pause(tape, 300) {
+                    return;
+                }
+            }
+            for mut links in [first, links(&shared)] {
+                shared[0].spawn(move |world, tape| {
+                    while world.pause(tape, 3000) {
+                        let is_wanted = Some(tape.chance(850));
+                        relocate(&mut links, name, is_wanted, tape.between(1, 60));
+                    }
+                });
+            }
+        });
+    }
+    for _ in 0..2 {
+        let mut links = links(worlds);
+        worlds[0].spawn(move |world, tape| {
+            while world.pause(tape, 4000) {
+                let wanted = table(tape.next_u64());
+                (0..3).for_each(|_| _ = reroute(&mut links, &wanted));
+            }
+        });
+    }
+}
+
+/// Continues the move of a keyspace for a number of steps. Without a wish, it only ends
+/// a move that has started. Returns whether the keyspace was at rest.
+fn relocate(
+    links: &mut [Link; 2],
+    name: &str,
+    is_wanted: Option<bool>,
+    mut steps: u64,
+) -> Option<bool> {
+    let listed = [links[0].read(name)?, links[1].read(name)?];
+    let rows = [listed[0].keyspaces.first(), listed[1].keyspaces.first()];
+    let is_source = |at: &usize| {
+        rows[*at].is_some_and(|it| match it.stage() {
+            pb::Stage::Filling => false,
+            pb::Stage::Moved => rows[1 - at]
+                .is_some_and(|to| to.move_id == it.move_id && to.stage() == pb::Stage::Filling),
+            pb::Stage::Active | pb::Stage::Frozen => true,
+        })
+    };
+    let Some(from) = (0..2).find(is_source) else {
+        return Some(is_wanted.is_none() && rows == [None, None]);
+    };
+    let (source, to) = (rows[from]?, 1 - from);
+    match rows[to] {
+        Some(copy) if copy.stage() == pb::Stage::Moved && copy.move_id == source.arrived_by => {
+            return links[to].remove(copy).map(|()| false);
+        }
+        None if is_wanted.is_none() => return Some(source.stage() == pb::Stage::Active),
+        _ => {}
+    }
+    let order = Order {
+        name: name.to_owned(),
+        id: move_id(listed[from].cluster_id, source, listed[to].cluster_id),
+        is_wanted: is_wanted.unwrap_or(false),
+        endpoints: Vec::new(),
+    };
+    let [source, target] = links.get_disjoint_mut([from, to]).ok()?;
+    let mover = Mover {
+        order: &order,
+        source,
+        target,
+    };
+    let outcome = wait(mover.run(|_, _| {
+        steps = steps.saturating_sub(1);
+        steps > 0
+    }));
+    mark!(
+        "keyspace: a move is canceled",
+        outcome == Ok(Outcome::Canceled) && rows[to].is_some()
+    );
+    let observer = &links[0].world.observer;
+    observer.note(|| format!("mover: {name} from cluster {from}: {outcome:?}"));
+    let differs = |why: &String| why.contains("checksum") || why.contains("as many keys");
+    let is_faithful = !matches!(&outcome, Ok(Outcome::Failed(why)) if differs(why));
+    observer.ensure(is_faithful, "move-keeps", || {
+        format!("the copy of {name} differs: {outcome:?}")
+    });
+    Some(false)
+}
+
+/// Checks that the keyspace has exactly one copy, and otherwise works toward that.
+pub fn settle(worlds: &Pair, name: &str) -> Result<(), Violation> {
+    let is_settled = relocate(&mut links(worlds), name, None, u64::MAX) == Some(true);
+    ensure(is_settled, "move-ends", || {
+        format!("the move of {name} does not end")
+    })
+}
+
+/// Each bit of `seed` gives one of the writers' keys to the second partition.
+fn table(seed: u64) -> Vec<pb::Partition> {
+    let moved = (0..WRITERS).filter(|key| (seed >> key) & 1 == 1);
+    let prefixes = moved.map(|key| format!("k{key}")).chain(["z".to_owned()]);
+    let partition = |name: &str, prefixes| pb::Partition {
+        name: name.to_owned(),
+        endpoints: vec![format!("http://{name}:2379")],
+        prefixes,
+    };
+    vec![
+        partition("a", Vec::new()),
+        partition("b", prefixes.map(Into::into).collect()),
+    ]
+}
+
+/// Takes one step toward a table in each partition. Returns whether both already had it.
+fn reroute(links: &mut [Link; 2], wanted: &[pb::Partition]) -> Option<bool> {
+    let listed = [links[0].read(ROUTED)?, links[1].read(ROUTED)?];
+    let stored = [listed[0].keyspaces.first(), listed[1].keyspaces.first()];
+    let changes = [0, 1].map(|index| route_change(wanted, &stored, index));
+    for ((link, stored), change) in links.iter_mut().zip(stored).zip(&changes) {
+        if let Some(change) = change {
+            let saved = link.save(
+                ROUTED,
+                stored.map_or(0, |it| it.generation),
+                Some(change.clone()),
+            );
+            let is_second = stored.is_some_and(|it| it.routes.is_some());
+            mark!(
+                "keyspace: new routes are committed",
+                saved.is_some() && change.commit && is_second
+            );
+        }
+    }
+    Some(changes == [None, None])
+}
+
+/// Gives each key to the partition that holds it, which no partition can reject.
+pub fn settle_routes(worlds: &Pair) -> Result<(), Violation> {
+    let mut links = links(worlds);
+    let mut settle = || {
+        let mut seed = 0;
+        for key in 0..WRITERS {
+            let request =
+                RangeRequest::new(Interval::Key(format!("keyspaces/{ROUTED}/k{key}").into()));
+            let count = links[1].call(|it| async move {
+                it.call(Terms::default())
+                    .range(request, |it, _| it.count)
+                    .await
+            });
+            seed |= u64::from(count.ok()? > 0) << key;
+        }
+        let exists = links
+            .iter_mut()
+            .all(|it| it.read(ROUTED).is_none_or(|it| !it.keyspaces.is_empty()));
+        Some(!exists || reroute(&mut links, &table(seed))?)
+    };
+    ensure(settle() == Some(true), "move-ends", || {
+        "the routes do not settle".into()
+    })
+}

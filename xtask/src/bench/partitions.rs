@@ -1,0 +1,154 @@
+//! Measures how writes scale with the partitions of a keyspace, and the pause of a move.
+
+use super::cpu_limit::CpuLimit;
+use super::load::{Measured, QUORATE, Stage, Trial, above};
+use super::stats::median;
+use anyhow::{Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_support::cluster::Cluster;
+use quorate_support::keyspaces::Admin;
+use quorate_support::wait;
+use serde_json::json;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+pub const ALL: &[Trial] = &[
+    ("keyspace: three partitions", scaling),
+    ("keyspace: a move under load", moving),
+];
+
+/// Three clusters must take this many times the puts of one.
+const SCALING_GOAL: f64 = 2.4;
+/// Each member gets this share of a core, so that nine members and the load fit on two cores.
+const CPU_PERCENT: u32 = 10;
+const PAUSE_GOAL_SECONDS: f64 = 3.0;
+
+/// Clusters with the user t0. The contexts c0, c1 and so on name them.
+struct Pool {
+    clusters: Vec<Cluster>,
+    admins: Vec<Admin>,
+}
+
+impl Pool {
+    fn start(stage: &Stage, size: u16) -> Result<Self> {
+        let (mut clusters, mut admins) = (Vec::new(), Vec::new());
+        for number in 0..size {
+            let (server, dir) = (
+                &stage.servers[usize::from(QUORATE)],
+                stage.dir.join(format!("c{number}")),
+            );
+            let cluster = Cluster::start_with(server, &dir, stage.port(number), "--bcrypt-cost=4")?;
+            let admin = Admin::enable(cluster.endpoint(0))?;
+            admin.add_user("t0")?;
+            let endpoints = cluster.endpoints();
+            run(
+                stage,
+                &format!("context add c{number} --endpoints={endpoints}"),
+            )?;
+            clusters.push(cluster);
+            admins.push(admin);
+        }
+        Ok(Self { clusters, admins })
+    }
+}
+
+/// Runs a command as root.
+fn run(stage: &Stage, line: &str) -> Result<()> {
+    let status = Command::new(&stage.servers[usize::from(QUORATE)].program)
+        .args(line.split(' '))
+        .arg("--user=root")
+        .env("QUORATE_PASSWORD", "root")
+        .env("QUORATE_CONTEXTS", stage.dir.join("contexts.json"))
+        .stdout(Stdio::null())
+        .status()?;
+    ensure!(status.success(), "`quorate {line}` failed");
+    Ok(())
+}
+
+fn puts_per_second(stage: &Stage, size: u16) -> Result<f64> {
+    // The limits are declared first, so that they are dropped after their members.
+    let mut limits = Vec::new();
+    let pool = Pool::start(stage, size)?;
+    let mut route = "keyspace route t0 --partition=p0=c0".to_owned();
+    for number in 0..size {
+        run(
+            stage,
+            &format!("keyspace add t0 --client=t0 --context=c{number}"),
+        )?;
+        if number > 0 {
+            route += &format!(" --partition=p{number}=c{number}:{number}/");
+        }
+    }
+    run(stage, &route)?;
+    for (cluster, slot) in pool
+        .clusters
+        .iter()
+        .flat_map(|it| (0..3).map(move |slot| (it, slot)))
+    {
+        limits.push(CpuLimit::new(cluster.pid(slot), CPU_PERCENT)?);
+    }
+    Ok(Measured::run(&stage.tools.tenants, &pool.clusters[0], "routed")?.per_second())
+}
+
+fn scaling(stage: &Stage) -> Result<Vec<String>> {
+    let mut rounds = [Vec::new(), Vec::new()];
+    for _ in 0..stage.options.rounds.max(1) {
+        for (figures, size) in rounds.iter_mut().zip([1, 3]) {
+            figures.push(puts_per_second(stage, size)?);
+        }
+    }
+    let [one, three] = rounds.map(|it| median(&it));
+    let ratio = three / one;
+    println!(
+        "  three clusters take {three:.0} puts/s, and one takes {one:.0}: {ratio:.2} times as many"
+    );
+    let missed =
+        format!("the ratio of the puts is {ratio:.2}; the goal is at least {SCALING_GOAL}");
+    Ok(Vec::from_iter((ratio < SCALING_GOAL).then_some(missed)))
+}
+
+fn moving(stage: &Stage) -> Result<Vec<String>> {
+    let (pool, batches) = (Pool::start(stage, 2)?, stage.scaled(250, 1));
+    run(stage, "keyspace add t0 --client=t0 --context=c0")?;
+    let tenant = |at: usize| Admin::logged_in(pool.clusters[at].endpoint(0), "t0");
+    let (tenants, value) = ([tenant(0)?, tenant(1)?], STANDARD.encode([7; 4000]));
+    let put = |key: String| json!({"key": STANDARD.encode(key), "value": value});
+    for batch in 0..batches {
+        let puts = (0..100).map(|number| json!({"request_put": put(format!("{batch}/{number}"))}));
+        tenants[0].call("kv/txn", &json!({"success": Vec::from_iter(puts)}))?;
+    }
+    let (began, mut home, mut written) = (wait::now(), 0, 0);
+    let (mut last, mut pause) = (began, Duration::ZERO);
+    std::thread::scope(|scope| {
+        let mover = scope.spawn(|| run(stage, "keyspace move t0 --context=c0 --to=c1"));
+        let mut has_ended = false;
+        while !has_ended {
+            has_ended = mover.is_finished();
+            match tenants[home].call("kv/put", &put(format!("new/{written}"))) {
+                Ok(_) => {
+                    (pause, last, written) = (pause.max(last.elapsed()), wait::now(), written + 1)
+                }
+                Err(error) if error.to_string().contains("has moved") => {
+                    (home, has_ended) = (1, false)
+                }
+                Err(error) => ensure!(error.to_string().contains("is moving"), error),
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        mover.join().expect("the thread does not panic")
+    })?;
+    let (seconds, pause) = (began.elapsed().as_secs_f64(), pause.as_secs_f64());
+    let keys = pool.admins[1].call("keyspace/list", &json!({}))?["keyspaces"][0]["keys"].take();
+    let expected = (100 * batches + written).to_string();
+    ensure!(keys == expected, "the target has {keys} keys");
+    println!(
+        "  {} MB move in {seconds:.1} s under {written} puts, which pause for {pause:.3} s",
+        batches * 2 / 5
+    );
+    Ok(Vec::from_iter(above(
+        "the pause in seconds",
+        pause,
+        PAUSE_GOAL_SECONDS,
+    )))
+}
