@@ -251,16 +251,29 @@ impl Client {
     pub async fn write<T>(
         &self,
         what: &str,
-        call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
+        call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status> + Clone,
     ) -> Result<T, Failure> {
-        self.current().write_here(what, call).await
+        loop {
+            let current = self.current();
+            let (endpoint, status) = match current.write_once(what, call.clone()).await? {
+                Ok(answer) => return Ok(answer),
+                Err(rejected) => rejected,
+            };
+            // A keyspace that is moving has applied nothing, so the change can be sent again.
+            let may_repeat = routes::is_transient(status.message()) || current.follow(&status)?;
+            if !may_repeat || !self.has_time() {
+                return Err(refusal(what, endpoint, &status));
+            }
+            sleep(ROUND_PAUSE).await;
+        }
     }
 
-    async fn write_here<T>(
+    /// The inner error is a member's rejection, with its endpoint.
+    async fn write_once<T>(
         &self,
         what: &str,
         call: impl AsyncFnOnce(Channel) -> Result<Response<T>, Status>,
-    ) -> Result<T, Failure> {
+    ) -> Result<Result<T, (String, Box<Status>)>, Failure> {
         let endpoints = self
             .endpoints
             .as_slice()
@@ -282,7 +295,7 @@ impl Client {
             call(channel).await
         };
         let error = match timeout_at(self.deadline, client.write(once)).await {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(answer)) => return Ok(Ok(answer)),
             Ok(Err(error)) => error,
             Err(_) if sent.load(Ordering::Relaxed) => {
                 let why = format!("no response within {:?}", self.limit);
@@ -291,7 +304,7 @@ impl Client {
             Err(_) => return Err(self.unreachable(what, "the connection timed out")),
         };
         Err(match error {
-            Error::Refused { endpoint, status } => refusal(what, endpoint, &status),
+            Error::Refused { endpoint, status } => return Ok(Err((endpoint, status))),
             Error::OutcomeUnknown { endpoint, status } => {
                 outcome_unknown(what, &endpoint, understood(status.message()))
             }
@@ -482,7 +495,8 @@ const REMEDIES: &[(&str, &str)] = &[
     ),
     (
         "requested lease not found",
-        "The lease has expired or was revoked. `quorate lease list` shows the active leases.",
+        "The lease has expired or was revoked. `quorate lease list` shows the active leases. \
+         In a keyspace with partitions, choose the lease's partition with --for-key.",
     ),
     (
         "spans the partitions",

@@ -143,8 +143,8 @@ async fn hold(
         let claim = timeout(limit, campaign(&client, &queue.name, request)).await;
         let late = |_| {
             Failure::refused(format!(
-                "{}: not acquired within {limit:?}. Raise --timeout, or omit it to wait \
-                 indefinitely.",
+                "{0}: not acquired within {limit:?}. Every older key under {0}/ counts as a \
+                 holder. Raise --timeout, or omit it to wait indefinitely.",
                 queue.name
             ))
         };

@@ -137,6 +137,12 @@ fn commands_go_to_the_partition_of_their_key_and_listings_merge_all() {
     )
     .unwrap();
     sh.fails(&route("carts/"), "The previous routes are still in effect");
+    sh.fails(
+        "keyspace route shop --partition=main=a --partition=orders=b",
+        "holds keys",
+    );
+    sh.fails("keyspace route shop --partition=main=a", "list that too");
+    sh.fails("keyspace move shop --to=b", "may be another partition");
     sh.ok(&format!("put carts/1 x {SHOP}"));
     sh.ok(&format!("del carts/1 {SHOP}"));
     sh.ok(&format!("del app/orders/ --prefix {SHOP}"));
@@ -144,6 +150,10 @@ fn commands_go_to_the_partition_of_their_key_and_listings_merge_all() {
     assert!(sh.ok(&format!("keyspace routes {SHOP}")).contains("carts/"));
     assert_eq!(sh.json(&format!("import all.jsonl {SHOP}"))["created"], 2);
     assert_eq!(sh.words("list --context=b"), "");
+    // An empty keyspace cannot take the place of a partition.
+    sh.ok("keyspace remove shop --context=b");
+    sh.ok("keyspace add shop --client=shop --context=b");
+    sh.fails(&route("carts/"), "use `quorate keyspace move`");
 }
 
 #[test]
@@ -166,9 +176,8 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
         });
         while !mover.is_finished() {
             let key = format!("w/{:05}", attempts.fetch_add(1, SeqCst));
-            let put = sh.output(&format!("put {key} x {SHOP}"));
-            assert_ne!(put.status.code(), Some(3), "{put:?}");
-            acknowledged.extend(put.status.success().then_some(key));
+            sh.ok(&format!("put {key} x {SHOP}"));
+            acknowledged.push(key);
         }
     });
     assert_eq!(
@@ -190,7 +199,7 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
     sh.ok("keyspace move shop --to=b");
     sh.fails(
         "keyspace move shop --context=b --to=a",
-        "already has a keyspace",
+        "an earlier move has left",
     );
     // The archive continues across the gap in the revisions.
     sh.ok("backup wait --context=b");
@@ -198,6 +207,13 @@ fn a_move_keeps_every_write_the_largest_value_and_a_held_lock() {
     let archived = sh.ok(&format!("export keyspaces/shop/w/ --archive {url}"));
     assert_eq!(archived.lines().count(), acknowledged.len() + 1);
     sh.ok("keyspace remove shop --delete-keys");
+    sh.ok("user add late --no-password --context=b");
+    sh.ok("keyspace set shop --add-client=late --context=b");
+    sh.fails(
+        "keyspace move shop --context=b --to=a",
+        "has no user \"late\"",
+    );
+    sh.ok("keyspace set shop --remove-client=late --context=b");
     sh.ok("keyspace move shop --context=b --to=a");
     assert_eq!(sh.words(&format!("list w/ {SHOP}")), acknowledged.join(" "));
 }
@@ -242,6 +258,8 @@ fn up_runs_a_routed_keyspace_and_moves_a_partition_when_the_manifest_changes() {
     wait_for("the move", || is_ready(&up, "orders in pool-c"));
     assert_eq!(sh.words("list --context=c"), "keyspaces/shop/orders/1");
     assert_eq!(sh.words(&format!("list {SHOP}")), "orders/1 users/1");
+    up.write_text(&manifest.replace("name: orders", "name: order"));
+    wait_for("the rejection", || up.log().contains("list orders again"));
     assert_eq!(up.interrupt(), Some(0));
     up.write_text(&manifest);
     let back = up.command(&["--once", "--timeout=60s"]).output().unwrap();

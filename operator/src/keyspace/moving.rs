@@ -113,9 +113,13 @@ pub fn next(
         (Stage::Frozen, _) if !is_wanted || filling.is_none() => Next::Source(Step::Thaw(Empty {})),
         (Stage::Active, Some(_)) if !is_wanted => Next::Target(Step::Discard(Empty {})),
         (_, None) if !is_wanted => Next::Stop(Outcome::Canceled),
+        (_, None) if to.is_some_and(|it| it.stage() == Stage::Moved) => failed(
+            "the target still has the copy that an earlier move has left there. Remove it with \
+             `quorate keyspace remove --delete-keys` in the target",
+        ),
         (_, None) if to.is_some() => failed(
-            "the target already has a keyspace of this name. If an earlier move has left it \
-             there, remove it with `quorate keyspace remove --delete-keys`",
+            "the target already has a keyspace of this name, which may be another partition. \
+             Choose another cluster",
         ),
         (_, None) => Next::Target(prepare(source, from)),
         (_, Some(to)) => fill(order, (source, from), to, is_caught_up),

@@ -5,7 +5,7 @@ use quorate_api::keyspace::v1::{self as pb, Stage};
 
 use super::Observed;
 use super::moving::Order;
-use super::placement::{id_of, occupant, recorded};
+use super::placement::{id_of, name_of, occupant, recorded};
 use super::plan::{Call, Decision, Problem, Reason, problem};
 use crate::crd::{KvKeyspace, PartitionSpec, PartitionStatus};
 
@@ -156,10 +156,7 @@ impl<'a> Partition<'a> {
 
     fn check_adopted(&self, stored: &pb::Keyspace) -> Result<(), Problem> {
         let (name, cluster) = (&stored.name, &self.place.cluster);
-        let routes = stored.routes.as_ref().or(stored.next_routes.as_ref());
-        let other = routes
-            .map(|it| &it.partition)
-            .filter(|it| **it != self.spec.name);
+        let other = name_of(stored).filter(|it| **it != self.spec.name);
         let message = if let Some(other) = other {
             format!(
                 "KvCluster {cluster} has the partition {other} of keyspace {name}. Use that name \
@@ -224,11 +221,10 @@ impl<'a> Partition<'a> {
             None => return Ok(()),
             Some(copy) if is_former && copy.stage() == Stage::Moved => format!(
                 "KvCluster {cluster} still has the copy that an earlier move has left. It is \
-                 removed after a minute, once the backup of the new cluster holds that move."
+                 removed when its clients have left and the new cluster's backup holds that move."
             ),
             Some(_) => format!(
-                "KvCluster {cluster} already has a keyspace {name}. Choose another cluster, or run \
-                 `quorate keyspace remove {name} --delete-keys` there as root."
+                "KvCluster {cluster} already has another keyspace {name}. Choose another cluster."
             ),
         };
         problem(Reason::ClusterOccupied, message)

@@ -92,12 +92,7 @@ fn located(keyspace: &KvKeyspace, spec: &PartitionSpec, observed: &Observed) -> 
             cluster: spec.cluster.clone(),
             ..PartitionStatus::default()
         });
-    let is_own = |it: &&pb::Keyspace| {
-        it.routes
-            .as_ref()
-            .or(it.next_routes.as_ref())
-            .is_some_and(|it| it.partition == spec.name)
-    };
+    let is_own = |it: &&pb::Keyspace| name_of(it) == Some(&spec.name);
     let is_empty = observed.is_missing(&place.cluster)
         || observed
             .cluster(&place.cluster)
@@ -152,17 +147,15 @@ fn follow_move(
 }
 
 /// Reconstructs the status of the partitions from all clusters, for a platform that stores none.
-pub fn rediscovered(keyspace: &KvKeyspace, observed: &Observed) -> Vec<PartitionStatus> {
+pub fn rediscovered(observed: &Observed) -> Vec<PartitionStatus> {
     let rows = observed
         .homes
         .keys()
         .filter_map(|it| Some((it, observed.stored(it).ok()??)));
     let rows = Vec::from_iter(rows);
-    let find = |spec: &PartitionSpec| {
-        let is_named = |row: &pb::Keyspace| {
-            let routes = row.routes.as_ref().or(row.next_routes.as_ref());
-            row.stage() != Stage::Filling && routes.is_some_and(|it| it.partition == spec.name)
-        };
+    let find = |name: &String| {
+        let is_named =
+            |row: &pb::Keyspace| row.stage() != Stage::Filling && name_of(row) == Some(name);
         let copies = Vec::from_iter(rows.iter().filter(|(_, row)| is_named(row)));
         // A move raises the revision, so the latest copy has the highest.
         let (home, source) = **copies.iter().max_by_key(|(_, row)| row.created_revision)?;
@@ -171,7 +164,7 @@ pub fn rediscovered(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Partition
             .map(|(cluster, _)| *cluster)
             .filter(|it| *it != home);
         let mut place = PartitionStatus {
-            name: spec.name.clone(),
+            name: name.clone(),
             cluster: home.clone(),
             created: true,
             former_clusters: former.cloned().collect(),
@@ -184,5 +177,13 @@ pub fn rediscovered(keyspace: &KvKeyspace, observed: &Observed) -> Vec<Partition
         }
         Some(place)
     };
-    keyspace.spec.partitions.iter().filter_map(find).collect()
+    // A partition that the spec omits is listed too, so that the spec is rejected.
+    let names = BTreeSet::from_iter(rows.iter().filter_map(|(_, row)| name_of(row)));
+    names.into_iter().filter_map(find).collect()
+}
+
+/// Returns the name of the partition that a stored keyspace is.
+pub(super) fn name_of(row: &pb::Keyspace) -> Option<&String> {
+    let routes = row.routes.as_ref().or(row.next_routes.as_ref());
+    routes.map(|it| &it.partition)
 }

@@ -10,6 +10,7 @@ mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::Secret;
 use quorate_api::text::excerpt;
@@ -27,6 +28,12 @@ use crate::validate::{SettingsCheck, validate};
 
 /// The largest manifest, in bytes: what an object may be on Kubernetes, with room for comments.
 pub const MANIFEST_BYTES_MAX: usize = 1 << 20;
+
+type Schema = Result<Value, serde_json::Error>;
+
+/// A schema takes longer to build than a manifest takes to check.
+static CLUSTER_SCHEMA: LazyLock<Schema> = LazyLock::new(schema);
+static KEYSPACE_SCHEMA: LazyLock<Schema> = LazyLock::new(keyspace_schema);
 
 const SERVER_METADATA: [&str; 6] = [
     "managedFields",
@@ -110,7 +117,7 @@ pub fn parse_named(file: &str, text: &str, name: Option<&str>) -> Result<KvClust
     let mut documents = read_documents(file, text)?;
     documents.retain(|it| !is_kind(it, KIND) || name.is_none() || name_of(it) == name);
     let document = only_cluster(file, documents).map_err(|it| with_hint(text, it))?;
-    decode(file, text, document, schema())
+    decode(file, text, document, &CLUSTER_SCHEMA)
 }
 
 /// Returns the names of the `KvCluster`s of a manifest, in order and without repetitions.
@@ -151,7 +158,7 @@ pub fn keyspaces(file: &str, text: &str) -> Result<Vec<KvKeyspace>, ManifestErro
         if !name_of(&document).is_some_and(|it| names.insert(it.to_owned())) {
             return at("metadata.name", "each KvKeyspace needs a name of its own");
         }
-        all.push(decode(file, text, document, keyspace_schema())?);
+        all.push(decode(file, text, document, &KEYSPACE_SCHEMA)?);
     }
     Ok(all)
 }
@@ -192,10 +199,12 @@ fn decode<T: DeserializeOwned>(
     file: &str,
     text: &str,
     document: Tree,
-    schema: Result<Value, serde_json::Error>,
+    schema: &Schema,
 ) -> Result<T, ManifestError> {
-    let schema = schema.map_err(|error| ManifestError::whole(file, error.to_string()))?;
-    check(&document, &schema).map_err(|wrong| {
+    let schema = schema
+        .as_ref()
+        .map_err(|error| ManifestError::whole(file, error.to_string()))?;
+    check(&document, schema).map_err(|wrong| {
         with_hint(
             text,
             ManifestError::at(file, wrong.location, &wrong.path, wrong.problem),

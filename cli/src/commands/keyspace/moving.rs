@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_api::client as api;
+use quorate_api::etcdserverpb::AuthUserListRequest;
 use quorate_api::keyspace::v1 as pb;
 use quorate_api::routes;
 use quorate_operator::partitions::{Mover, Order, Outcome, Side, move_id};
@@ -54,6 +55,9 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
         ));
     }
     let stored = find(&source, &name).await?;
+    if stored.stage() == pb::Stage::Active && !args.cancel {
+        check_users(&stored, [&source, &target], &args.to).await?;
+    }
     let order = Order {
         id: move_id(from.cluster_id, &stored, to.cluster_id),
         name,
@@ -63,11 +67,30 @@ pub async fn run(args: MoveArgs, common: &Common) -> Result<(), Failure> {
     let outcome = drive(&order, &mut source, &mut target).await;
     let repeat = "Run the same command to continue the move, or add --cancel";
     match outcome.map_err(|failure| failure.and(repeat))? {
-        Outcome::Moved => advise(&stored, &args.to),
+        Outcome::Moved => advise(&stored, &common, &args.to),
         Outcome::Failed(why) => return Err(Failure::refused(format!("{why}."))),
         _ => {}
     }
     Printer::new(&common, Format::Simple).done()
+}
+
+/// A move copies no users, so a client that logs in with a password would be locked out.
+async fn check_users(
+    keyspace: &pb::Keyspace,
+    clusters: [&Client; 2],
+    to: &str,
+) -> Result<(), Failure> {
+    let call = async |channel| api::auth(channel).user_list(AuthUserListRequest {}).await;
+    let ours = clusters[0].again().read("listing users", call).await?.users;
+    let theirs = clusters[1].again().read("listing users", call).await?.users;
+    let mut clients = keyspace.settings.iter().flat_map(|it| &it.clients);
+    match clients.find(|it| ours.contains(it) && !theirs.contains(it)) {
+        None => Ok(()),
+        Some(user) => Err(Failure::refused(format!(
+            "the target has no user {user:?}, so this client could not log in there. Add it with \
+             `quorate user add --context {to}`. Nothing was changed."
+        ))),
+    }
 }
 
 /// Returns when the move has ended or failed.
@@ -102,7 +125,7 @@ async fn drive(
     }
 }
 
-fn advise(keyspace: &pb::Keyspace, to: &str) {
+fn advise(keyspace: &pb::Keyspace, common: &Common, to: &str) {
     let name = &keyspace.name;
     eprintln!("Keyspace {name} has moved. Point its clients to the endpoints of {to}.");
     if keyspace
@@ -112,7 +135,11 @@ fn advise(keyspace: &pb::Keyspace, to: &str) {
     {
         eprintln!("Run `quorate keyspace route` again, to tell its other partitions.");
     }
-    eprintln!("Then remove the old copy with `quorate keyspace remove {name} --delete-keys`.");
+    let source = match &common.context {
+        Some(context) => format!("--context {context}"),
+        None => format!("--endpoints {}", common.endpoints.urls()),
+    };
+    eprintln!("Then remove the old copy: quorate keyspace remove {name} --delete-keys {source}");
 }
 
 impl Side for Client {

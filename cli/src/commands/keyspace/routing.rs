@@ -89,6 +89,7 @@ async fn previous_routes(
         ..it.clone()
     };
     let (mut before, mut clusters) = (Vec::from_iter(wanted.iter().map(unrouted)), BTreeSet::new());
+    let mut new = Vec::new();
     for (client, partition) in clients.iter().zip(wanted) {
         let rejected = |why: String| {
             Err(Failure::refused(format!(
@@ -96,10 +97,18 @@ async fn previous_routes(
                 partition.name
             )))
         };
-        if !clusters.insert(list(&client.again(), name).await?.cluster_id) {
+        let mut listed = list(&client.again(), name).await?;
+        if !clusters.insert(listed.cluster_id) {
             return rejected("another partition is in the same cluster; give each its own".into());
         }
-        let stored = find(&client.again(), name).await?;
+        let Some(stored) = listed.keyspaces.pop() else {
+            return rejected(format!(
+                "its cluster has no keyspace {name}; run `quorate keyspace add` there"
+            ));
+        };
+        if stored.routes.is_none() && stored.next_routes.is_none() {
+            new.push(&partition.name);
+        }
         if stored.stage() != pb::Stage::Active {
             return rejected("it is moving or has moved; use the cluster that serves it".into());
         }
@@ -122,7 +131,18 @@ async fn previous_routes(
         let routed = stored.routes.filter(|it| routes::is_routed(&it.partitions));
         before = routed.map_or(before, |it| it.partitions);
     }
-    Ok(before)
+    match before
+        .iter()
+        .find(|old| routes::is_routed(&before) && new.contains(&&old.name))
+    {
+        None => Ok(before),
+        Some(old) => Err(Failure::refused(format!(
+            "partition {} is at {}, and not in the cluster that was given. To change its cluster, \
+             use `quorate keyspace move`. Nothing was changed.",
+            old.name,
+            old.endpoints.join(",")
+        ))),
+    }
 }
 
 /// `clients` has one entry for each of `wanted`.

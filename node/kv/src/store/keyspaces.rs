@@ -5,7 +5,7 @@ use crate::command::{Command, Response};
 use crate::error::Error;
 use crate::keyspace::{
     self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, RouteChange, Routing, Row,
-    Settings, Stage,
+    Settings, Span, Stage, Table,
 };
 use crate::types::{DeleteRange, Interval, Revision};
 use crate::walk::{Direction, View, Walk};
@@ -122,15 +122,24 @@ impl Store {
             before.owned = Some(Vec::new());
         }
         let after = before.changed(change)?;
-        match self.first_key_outside(keyspace, &after) {
+        // Without prefixes, clients stay in the partition that they connect to.
+        let own = before.table.as_ref().and_then(Table::own_partition);
+        let is_abandoned =
+            change.table.owned().is_none() && own.is_some_and(|it| !it.prefixes.is_empty());
+        let reachable = if is_abandoned {
+            Some(&[][..])
+        } else {
+            after.owned.as_deref()
+        };
+        match reachable.and_then(|it| self.first_key_outside(keyspace, it)) {
             Some(key) if !change.commits => Err(KeyspaceError::HoldsKeys(key)),
             _ => Ok(after),
         }
     }
 
     /// Returns the start of a key that is stored but not served, without the keyspace's prefix.
-    fn first_key_outside(&self, keyspace: &Keyspace, routing: &Routing) -> Option<Bytes> {
-        let (all, owned) = (keyspace.keys(), routing.owned.as_ref()?);
+    fn first_key_outside(&self, keyspace: &Keyspace, owned: &[Span]) -> Option<Bytes> {
+        let all = keyspace.keys();
         let starts = once(all.start().clone()).chain(owned.iter().map(|it| it.1.clone()));
         let ends = owned.iter().map(|it| it.0.clone()).chain(all.end());
         let gaps = starts

@@ -22,7 +22,7 @@ use super::kv::{mismatch, propose};
 use super::permissions::Request;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::keyspace::{Keyspace, KeyspaceError, KeyspaceOp, MoveStep, Stage, Usage};
-use quorate_kv::{self as kv, Op, Response, Revision};
+use quorate_kv::{self as kv, Op, Reader, Response, Revision};
 use std::sync::Arc;
 
 /// The keyspace of one request. Every method does nothing for a caller that has none.
@@ -52,24 +52,23 @@ impl Call<'_> {
     pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
         let _room = self.enter(Request::KeyspaceListing).await?;
         let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
-        let (table, cluster_id) = (reader.keyspaces(), self.client.service.member().cluster_id);
-        let keyspaces = match name {
-            None => Vec::from_iter(table.all().cloned()),
-            Some(name) => Vec::from_iter(table.get(name).cloned()),
-        };
-        let measure = move || {
-            let measured = keyspaces
-                .iter()
-                .map(|it| (Arc::clone(it), reader.usage(it)));
-            let filling = table
-                .moving()
-                .filter(|it| matches!(it.stage, Stage::Filling { .. }));
-            Ok(Listing {
-                keyspaces: measured.collect(),
-                cluster_id,
-                revision: reader.revision(),
-                inbound_moves: filling.map(|it| it.arrived_by).collect(),
-            })
+        let (name, cluster_id) = (
+            name.map(str::to_owned),
+            self.client.service.member().cluster_id,
+        );
+        let measure = move || loop {
+            let listing = list(&reader, name.as_deref(), cluster_id);
+            // A move compares the usage of a frozen keyspace, so a thaw must not come in between.
+            let table = reader.keyspaces();
+            let has_thawed = |(it, _): &(Arc<Keyspace>, Usage)| {
+                matches!(it.stage, Stage::Frozen { .. })
+                    && table
+                        .get(&it.name)
+                        .is_none_or(|now| now.generation != it.generation)
+            };
+            if !listing.keyspaces.iter().any(has_thawed) {
+                return Ok(listing);
+            }
         };
         self.client.offload(measure).await
     }
@@ -113,6 +112,23 @@ impl Call<'_> {
             tracing::info!(keyspace = name, %by, ?settings, "{done}");
         }
         Ok(keyspace)
+    }
+}
+
+fn list(reader: &Reader, name: Option<&str>, cluster_id: u64) -> Listing {
+    let table = reader.keyspaces();
+    let measured = |it: &Arc<Keyspace>| (Arc::clone(it), reader.usage(it));
+    let filling = table
+        .moving()
+        .filter(|it| matches!(it.stage, Stage::Filling { .. }));
+    Listing {
+        keyspaces: match name {
+            None => table.all().map(measured).collect(),
+            Some(name) => table.get(name).map(measured).into_iter().collect(),
+        },
+        cluster_id,
+        revision: reader.revision(),
+        inbound_moves: filling.map(|it| it.arrived_by).collect(),
     }
 }
 

@@ -145,8 +145,7 @@ async fn pass(
     plan.problems
         .extend(clusters.keys().filter_map(|it| observed.stored(it).err()));
     if plan.problems.is_empty() {
-        keyspace.status.get_or_insert_default().partitions =
-            keyspace::rediscovered(&keyspace, &observed);
+        keyspace.status.get_or_insert_default().partitions = keyspace::rediscovered(&observed);
         keyspace.status.get_or_insert_default().partitions = keyspace::placed(&keyspace, &observed);
         plan = keyspace::plan(&keyspace, &observed);
     }
