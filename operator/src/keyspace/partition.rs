@@ -83,6 +83,13 @@ impl<'a> Partition<'a> {
                 stored.generation
             }
             Some(_) if self.place.moving_to.is_some() => return Ok(None),
+            Some(_) if !self.place.created => {
+                let message = format!(
+                    "KvCluster {cluster} has a copy of keyspace {name} that belongs to a move. Wait \
+                     until it is removed, or choose another cluster."
+                );
+                return problem(Reason::ClusterOccupied, message);
+            }
             _ => {
                 let message = format!(
                     "KvCluster {cluster} no longer has a usable copy of partition {}. Restore that \

@@ -98,9 +98,9 @@ fn moving(place: &PartitionStatus, observed: &Observed) -> Option<String> {
         .ok()
         .flatten()
         .map_or(0, |it| it.used_bytes);
-    let (copied, total) = (show_bytes(copied), show_bytes(place.used_bytes));
+    let percent = (100 * copied / place.used_bytes.max(1)).min(100);
     Some(format!(
-        "Partition {name} is moving from {from} to {to}, which has {copied} of {total}."
+        "Partition {name} is moving from {from} to {to}, and {percent}% of it is copied."
     ))
 }
 

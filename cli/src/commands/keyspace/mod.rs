@@ -23,7 +23,7 @@ Examples:
   quorate keyspace add shop --client shop --quota 512Mi
   quorate keyspace set shop --requests-per-second 500
   quorate keyspace list
-  quorate keyspace route shop --partition main=pool-a --partition orders=pool-b:orders/
+  quorate keyspace route shop --partition main=a --partition jobs=b:jobs/
   quorate keyspace move shop --context pool-a --to pool-c
   quorate keyspace remove shop --delete-keys
 

@@ -17,8 +17,8 @@ use crate::output::{Printer, escaped};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Example:
-  quorate keyspace route shop --partition main=pool-a --partition orders=pool-b:orders/,carts/
+Examples:
+  quorate keyspace route shop --partition main=a --partition jobs=b:jobs/,q/
 
 Add the keyspace to each cluster first. List all partitions every time. The one without prefixes \
 stores all other keys. Clients are sent to the endpoints of the contexts. A prefix that holds keys \

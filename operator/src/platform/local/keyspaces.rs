@@ -146,7 +146,11 @@ async fn pass(
         .extend(clusters.keys().filter_map(|it| observed.stored(it).err()));
     if plan.problems.is_empty() {
         keyspace.status.get_or_insert_default().partitions = keyspace::rediscovered(&observed);
-        keyspace.status.get_or_insert_default().partitions = keyspace::placed(&keyspace, &observed);
+        if keyspace::validate(&keyspace).is_ok() {
+            // This stands for the pass that records a new partition or a move.
+            keyspace.status.get_or_insert_default().partitions =
+                keyspace::placed(&keyspace, &observed);
+        }
         plan = keyspace::plan(&keyspace, &observed);
     }
     let mut tell = |plan: &keyspace::Plan| {
