@@ -173,12 +173,14 @@ impl Transport {
 
     /// From now on we are somebody. `None`: nobody again (removed, stopping).
     pub fn identify(&self, local: Option<Local>) {
-        if local.is_none() {
+        let is_leaving = local.is_none();
+        // This comes first, because a follower probes this port as soon as its link is closed.
+        self.who.store(local.map(Arc::new));
+        if is_leaving {
             let mut links = self.links.lock();
             links.values().for_each(|link| link.close());
             links.clear();
         }
-        self.who.store(local.map(Arc::new));
     }
 
     /// Makes the set of outgoing links equal to `peers` (member ID to peer URLs; an entry without
