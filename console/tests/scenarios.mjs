@@ -959,7 +959,7 @@ export const withUsers = {
       }
       await auditEveryLook(reader);
       await reader.follow("shop");
-      await reader.row("order").waitFor();
+      await reader.see("1 key,");
     } finally {
       await store.call("keyspace/remove", { name: "shop", generation, delete_keys: true });
     }
