@@ -62,6 +62,14 @@ impl Core {
         membership.voters.contains(&us) || membership.outgoing.contains(&us)
     }
 
+    /// A member that has joined while no seed answered learns the ID from the replicated state.
+    fn cluster_id(&self) -> u64 {
+        match self.config.cluster_id {
+            0 => self.store().reader().members().cluster.id,
+            recorded => recorded,
+        }
+    }
+
     pub fn status(&self) -> MemberStatus {
         let status = self.raft.status();
         let (membership_index, membership_settled) = self.membership_shown(&status);
@@ -80,7 +88,7 @@ impl Core {
             } else {
                 Phase::Joined
             },
-            cluster_id: self.config.cluster_id,
+            cluster_id: self.cluster_id(),
             cluster_uuid: Some(self.config.cluster_uuid),
             member_id: self.id(),
             directory_id: self.config.directory_id,

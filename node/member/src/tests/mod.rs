@@ -227,6 +227,22 @@ fn a_learner_joins_is_promoted_and_a_removed_member_stays_out() {
 }
 
 #[test]
+fn a_member_that_joins_while_no_seed_answers_reports_the_cluster_id() {
+    let mut cluster = TestCluster::bootstrapped();
+    let expected = cluster.handle(0).status().cluster_id;
+    // The third node has not joined, so it rejects the question.
+    cluster.grow_through(1, 101, cluster.peer_urls(2));
+    for _ in 0..2 {
+        cluster.wait_for("the cluster ID", || {
+            cluster.handle(1).status().cluster_id == expected
+        });
+        cluster.kill(1);
+        cluster.start(1);
+    }
+    assert_ne!(expected, 0);
+}
+
+#[test]
 fn membership_changes_are_compare_and_set_and_idempotent() {
     let cluster = TestCluster::bootstrapped();
     let handle = cluster.handle(0);

@@ -52,12 +52,9 @@ impl Call<'_> {
     pub async fn keyspaces(self, name: Option<&str>) -> Result<Listing, Status> {
         let _room = self.enter(Request::KeyspaceListing).await?;
         let reader = self.client.fresh_reader(Request::KeyspaceListing).await?;
-        let (name, cluster_id) = (
-            name.map(str::to_owned),
-            self.client.service.member().cluster_id,
-        );
+        let name = name.map(str::to_owned);
         let measure = move || loop {
-            let listing = list(&reader, name.as_deref(), cluster_id);
+            let listing = list(&reader, name.as_deref());
             // A move compares the usage of a frozen keyspace, so a thaw must not come in between.
             let table = reader.keyspaces();
             let has_thawed = |(it, _): &(Arc<Keyspace>, Usage)| {
@@ -115,7 +112,7 @@ impl Call<'_> {
     }
 }
 
-fn list(reader: &Reader, name: Option<&str>, cluster_id: u64) -> Listing {
+fn list(reader: &Reader, name: Option<&str>) -> Listing {
     let table = reader.keyspaces();
     let measured = |it: &Arc<Keyspace>| (Arc::clone(it), reader.usage(it));
     let filling = table
@@ -126,7 +123,7 @@ fn list(reader: &Reader, name: Option<&str>, cluster_id: u64) -> Listing {
             None => table.all().map(measured).collect(),
             Some(name) => table.get(name).map(measured).into_iter().collect(),
         },
-        cluster_id,
+        cluster_id: reader.members().cluster.id,
         revision: reader.revision(),
         inbound_moves: filling.map(|it| it.arrived_by).collect(),
     }

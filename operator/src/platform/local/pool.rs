@@ -85,7 +85,7 @@ impl Pool {
         &self.clusters
     }
 
-    /// Like [`run`]. `reports` has one entry for each cluster.
+    /// Like [`run()`]. `reports` has one entry for each cluster.
     pub async fn run(
         &mut self,
         until: Until,
