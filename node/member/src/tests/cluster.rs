@@ -568,11 +568,6 @@ impl TestCluster {
 
     /// The same under an ID of the caller's choice.
     pub(super) fn grow_as(&mut self, slot: usize, id: u64) {
-        self.grow_through(slot, id, self.peer_urls(self.await_leader()));
-    }
-
-    /// Like `grow_as`, with the seeds that the new member asks.
-    pub(super) fn grow_through(&mut self, slot: usize, id: u64, seeds: Vec<String>) {
         let leader = self.await_leader();
         let handle = self.handle(leader);
         let view = self.membership(leader);
@@ -586,7 +581,7 @@ impl TestCluster {
         let join = Join {
             cluster_uuid: [7; 16],
             member_id: id,
-            seeds,
+            seeds: self.peer_urls(leader),
             displaces: None,
         };
         self.block_on(self.handle(slot).join(join)).unwrap();

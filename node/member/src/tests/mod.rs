@@ -230,8 +230,22 @@ fn a_learner_joins_is_promoted_and_a_removed_member_stays_out() {
 fn a_member_that_joins_while_no_seed_answers_reports_the_cluster_id() {
     let mut cluster = TestCluster::bootstrapped();
     let expected = cluster.handle(0).status().cluster_id;
-    // The third node has not joined, so it rejects the question.
-    cluster.grow_through(1, 101, cluster.peer_urls(2));
+    let add = MemberAdd {
+        id: Some(101),
+        peer_urls: cluster.peer_urls(1),
+        learner: true,
+        expected: Some(cluster.membership(0).index),
+    };
+    cluster.block_on(cluster.handle(0).member_add(add)).unwrap();
+    let join = Join {
+        cluster_uuid: [7; 16],
+        member_id: 101,
+        seeds: cluster.peer_urls(0),
+        displaces: None,
+    };
+    cluster.kill(0);
+    cluster.block_on(cluster.handle(1).join(join)).unwrap();
+    cluster.start(0);
     for _ in 0..2 {
         cluster.wait_for("the cluster ID", || {
             cluster.handle(1).status().cluster_id == expected
