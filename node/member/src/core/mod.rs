@@ -42,7 +42,7 @@ mod refusals;
 mod repair;
 mod retention;
 pub mod snapshots;
-mod thaw;
+mod stalled_moves;
 mod time;
 mod verdict;
 mod views;
@@ -141,7 +141,7 @@ pub struct Core {
     reads: Reads,
     calls: Calls,
     leases: Leases,
-    thaws: thaw::Deadlines,
+    stalled_moves: stalled_moves::Deadlines,
 
     // The log, from the write to the release.
     persistence: Persistence,
@@ -196,7 +196,7 @@ impl Core {
             reads: Reads::new(first),
             calls: Calls::new(first),
             leases: Leases::default(),
-            thaws: thaw::Deadlines::new(),
+            stalled_moves: stalled_moves::Deadlines::new(),
             persistence: Persistence::new(),
             announcing: Announcing::default(),
             to_apply: Backlog::default(),
@@ -476,7 +476,7 @@ impl Core {
         self.expire_calls(ms_max);
         self.tick_feature_level(ms_max, &timeout);
         self.promote_late_voter();
-        self.thaw_keyspaces();
+        self.undo_stalled_moves();
         self.propose_own();
         self.tick_leases();
         self.tick_comparison();

@@ -230,9 +230,11 @@ fn relocate(
 
 /// Checks that the keyspace has exactly one copy, and otherwise works toward that.
 pub fn settle(worlds: &Pair, name: &str) -> Result<(), Violation> {
-    let is_settled = relocate(&mut links(worlds), name, None, u64::MAX) == Some(true);
+    let mut links = links(worlds);
+    let is_settled = relocate(&mut links, name, None, u64::MAX) == Some(true);
     ensure(is_settled, "move-ends", || {
-        format!("the move of {name} does not end")
+        let rows = links.map(|mut it| it.read(name));
+        format!("the move of {name} does not end: {rows:?}")
     })
 }
 
