@@ -7,7 +7,7 @@
 use super::budget::{Held, SMALL_BYTES};
 use super::call::{Call, Client, Service};
 use super::errors::{self, Code, Status};
-use super::keyspace::Scope;
+use super::keyspace::{Prepaid, Scope};
 use super::maintenance::Shortage;
 use super::permissions::Request;
 use super::timers::{Phase, Stopwatch, Timed};
@@ -135,15 +135,18 @@ async fn range<T: Send + 'static>(
     let reader = client.reader(Request::Range(&request))?;
     let member = service.handle.status();
     let is_one_key = matches!(request.interval, Interval::Key(_));
-    if is_one_key && !client.unsent.is_used_up() {
+    if is_one_key && !client.unsent.is_used_up() && !scope.has_request_rate() {
         stopwatch.enter(Phase::Read);
         return Ok(make(scope.outbound(reader.range(&request)?)?, &member));
     }
     stopwatch.enter(Phase::Room);
-    let room = room(client, &reader, &request).await?;
+    let room = room(client, scope, &reader, &request).await?;
     stopwatch.enter(Phase::Read);
-    let scope = scope.clone();
-    let work = move || Ok(make(scope.outbound(reader.range(&request)?)?, &member));
+    let (scope, prepaid) = (scope.clone(), room.prepaid);
+    let work = move || {
+        let result = scope.outbound_prepaid(reader.range(&request)?, prepaid)?;
+        Ok(make(result, &member))
+    };
     answer(client, room, work).await
 }
 
@@ -164,17 +167,19 @@ async fn write_put(
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
-    let _room = if put.prev_kv {
+    let (_held, prepaid) = if put.prev_kv {
         stopwatch.enter(Phase::Room);
-        room_for_write(client, &put).await?
+        room_for_write(client, scope, &put).await?
     } else {
-        None
+        (None, Prepaid::default())
     };
     stopwatch.enter(Phase::Quorum);
     let op = Op::Put(put);
     scope.charge_copies(service, &op);
     match propose(client, op).await? {
-        (revision, Response::Put(result)) => Ok((revision, scope.outbound(result)?)),
+        (revision, Response::Put(result)) => {
+            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
+        }
         (_, other) => Err(mismatch(&other)),
     }
 }
@@ -189,15 +194,17 @@ async fn write_delete(
     service.metrics.server.delete_ops.inc();
     validate::delete_range(&delete)?;
     scope.inbound(&mut delete);
-    let _room = if delete.prev_kv {
+    let (_held, prepaid) = if delete.prev_kv {
         stopwatch.enter(Phase::Room);
-        room_for_write(client, &delete).await?
+        room_for_write(client, scope, &delete).await?
     } else {
-        None
+        (None, Prepaid::default())
     };
     stopwatch.enter(Phase::Quorum);
     match propose(client, Op::DeleteRange(delete)).await? {
-        (revision, Response::DeleteRange(result)) => Ok((revision, scope.outbound(result)?)),
+        (revision, Response::DeleteRange(result)) => {
+            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
+        }
         (_, other) => Err(mismatch(&other)),
     }
 }
@@ -218,12 +225,14 @@ async fn write_txn(
         reader.check_scans(&txn)?;
     }
     stopwatch.enter(Phase::Room);
-    let _room = room_for_write(client, &txn).await?;
+    let (_held, prepaid) = room_for_write(client, scope, &txn).await?;
     stopwatch.enter(Phase::Quorum);
     let op = Op::Txn(txn);
     scope.charge_copies(service, &op);
     match propose(client, op).await? {
-        (revision, Response::Txn(result)) => Ok((revision, scope.outbound(result)?)),
+        (revision, Response::Txn(result)) => {
+            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
+        }
         (_, other) => Err(mismatch(&other)),
     }
 }
@@ -242,38 +251,56 @@ async fn read_txn(
     stopwatch.enter(Phase::Room);
     let reader = client.reader(Request::Txn(&txn))?;
     let scanned = reader.check_scans(&txn)?;
-    let mut room = room(client, &reader, &txn).await?;
+    let mut room = room(client, scope, &reader, &txn).await?;
     room.is_short &= scanned <= SHORT.keys;
     stopwatch.enter(Phase::Read);
+    let prepaid = room.prepaid;
     let (revision, result) = answer(client, room, move || Ok(reader.txn(&txn)?)).await?;
-    Ok((revision, scope.outbound(result)?))
+    Ok((revision, scope.outbound_prepaid(result, prepaid)?))
 }
 
 struct Room {
     is_short: bool,
     /// `None` for what is counted once it is there, which is soon enough for one short answer.
     held: Option<Held>,
+    prepaid: Prepaid,
 }
 
 /// Waits until the answer to a read may be made.
-async fn room(client: &Client, reader: &Arc<Reader>, reads: &impl Reads) -> Result<Room, Status> {
+async fn room(
+    client: &Client,
+    scope: &Scope,
+    reader: &Arc<Reader>,
+    reads: &impl Reads,
+) -> Result<Room, Status> {
     let weight = weigh(client, reader, reads).await?;
+    let prepaid = scope.admit_response(weight.bytes).await?;
     let is_short = weight.is_within(SHORT);
     let held = if is_short && !client.unsent.is_used_up() {
         None
     } else {
         reserve(client, weight.bytes).await?
     };
-    Ok(Room { is_short, held })
+    Ok(Room {
+        is_short,
+        held,
+        prepaid,
+    })
 }
 
 /// Waits until a write may be proposed whose answer has keys in it. Many such answers are made at
 /// once, and not by us, so each is counted before.
-async fn room_for_write(client: &Client, reads: &impl Reads) -> Result<Option<Held>, Status> {
+async fn room_for_write(
+    client: &Client,
+    scope: &Scope,
+    reads: &impl Reads,
+) -> Result<(Option<Held>, Prepaid), Status> {
     let Some(reader) = client.service.handle.reader() else {
-        return Ok(None);
+        return Ok((None, Prepaid::default()));
     };
-    reserve(client, weigh(client, &reader, reads).await?.bytes).await
+    let bytes = weigh(client, &reader, reads).await?.bytes;
+    let prepaid = scope.admit_response(bytes).await?;
+    Ok((reserve(client, bytes).await?, prepaid))
 }
 
 async fn weigh(

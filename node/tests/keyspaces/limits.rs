@@ -13,17 +13,24 @@ fn metric(pool: &Pool, family: &str, keyspace: &str) -> u64 {
     ))
 }
 
+fn as_shop<T>(pool: &Pool, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    let token = pool.shop.parse().expect("a token is ASCII");
+    request.metadata_mut().insert("token", token);
+    request
+}
+
 /// Sends puts to different keys all at once, and returns how many have succeeded.
 async fn flood(pool: &Pool, count: usize, value_bytes: usize, expected_error: &str) -> usize {
     let put = async |number: usize| {
-        let mut request = tonic::Request::new(pb::PutRequest {
-            key: number.to_string().into(),
-            value: vec![0; value_bytes].into(),
-            ..Default::default()
-        });
-        request
-            .metadata_mut()
-            .insert("token", pool.shop.parse().expect("a token is ASCII"));
+        let request = as_shop(
+            pool,
+            pb::PutRequest {
+                key: number.to_string().into(),
+                value: vec![0; value_bytes].into(),
+                ..Default::default()
+            },
+        );
         let result = client::kv(pool.lone.channel.clone()).put(request).await;
         result.inspect_err(|it| assert_eq!(it.message(), expected_error))
     };
@@ -105,6 +112,30 @@ async fn a_small_request_is_charged_for_the_value_that_it_reads_or_copies() {
             "etcdserver: too many requests"
         );
     }
+}
+
+#[tokio::test]
+async fn concurrent_large_reads_are_limited_before_they_are_served() {
+    let pool = Pool::new().await;
+    for key in 0..4 {
+        assert_eq!(
+            pool.put(&pool.shop, &format!("a{key}"), vec![0; 900_000]),
+            ""
+        );
+    }
+    // All five requests fit into the burst, but one response takes the rate of eleven seconds.
+    pool.save("shop", json!({"requests_per_second": 5}));
+    let list = async |_| {
+        let request = pb::RangeRequest {
+            key: "a".into(),
+            range_end: "b".into(),
+            ..Default::default()
+        };
+        let mut kv = client::kv(pool.lone.channel.clone());
+        let result = kv.range(as_shop(&pool, request)).await;
+        result.inspect_err(|it| assert_eq!(it.message(), "etcdserver: too many requests"))
+    };
+    assert_eq!(join_all((0..5).map(list)).await.iter().flatten().count(), 1);
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ mod view;
 
 pub(super) use departures::check_stream;
 pub(super) use routes::{departure, rejection};
-pub(super) use tenant::{Tenant, Tenants};
+pub(super) use tenant::{Prepaid, Tenant, Tenants};
 
 use super::call::Call;
 use super::errors::{Code, Status};

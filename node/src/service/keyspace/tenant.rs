@@ -53,6 +53,10 @@ impl Drop for Pending {
     }
 }
 
+/// The bytes of a response that were counted toward the request rate before it was built.
+#[derive(Clone, Copy, Default)]
+pub(in crate::service) struct Prepaid(u64);
+
 impl Tenant {
     /// Waits for the turn of a request. A rejection is delayed too, which slows down a client that
     /// retries immediately.
@@ -113,6 +117,22 @@ impl Scope {
         Box::pin(tenant.pace(&tenant.requests, 1, per_second)).await
     }
 
+    pub(in crate::service) fn has_request_rate(&self) -> bool {
+        self.keyspace()
+            .is_some_and(|it| it.settings.limits.requests_per_second > 0)
+    }
+
+    /// Applies the request rate to a response of about this size, before it is built. Concurrent
+    /// large reads would otherwise all pass before the first of them is counted.
+    pub(in crate::service) async fn admit_response(&self, bytes: u64) -> Result<Prepaid, Status> {
+        let amount = bytes / RESPONSE_BYTES_PER_REQUEST;
+        if let Some((keyspace, tenant)) = self.0.as_ref().filter(|_| amount > 0) {
+            let per_second = keyspace.settings.limits.requests_per_second;
+            Box::pin(tenant.pace(&tenant.requests, amount, per_second)).await?;
+        }
+        Ok(Prepaid(amount * RESPONSE_BYTES_PER_REQUEST))
+    }
+
     /// Applies the quota and the write rate to a write that may add `cost_bytes`.
     pub(in crate::service) async fn admit_write(
         &self,
@@ -157,7 +177,8 @@ impl Scope {
     }
 
     /// Counts a large response as several requests.
-    pub(super) fn charge_response(&self, bytes: u64) {
+    pub(super) fn charge_response(&self, bytes: u64, prepaid: Prepaid) {
+        let bytes = bytes.saturating_sub(prepaid.0);
         if let Some((keyspace, tenant)) = &self.0
             && bytes >= RESPONSE_BYTES_PER_REQUEST
         {

@@ -2,7 +2,7 @@
 //!
 //! Requests are validated before they are translated, because an empty key would become valid.
 
-use super::Scope;
+use super::{Prepaid, Scope};
 use crate::service::errors::{Code, Status};
 use crate::service::watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};
 use bytes::Bytes;
@@ -33,9 +33,18 @@ impl Scope {
     }
 
     /// Translates a response to the client's keys, and counts its size toward the request rate.
-    pub(in crate::service) fn outbound<T: Outbound>(&self, mut response: T) -> Result<T, Status> {
+    pub(in crate::service) fn outbound<T: Outbound>(&self, response: T) -> Result<T, Status> {
+        self.outbound_prepaid(response, Prepaid::default())
+    }
+
+    /// Like [`Scope::outbound`], for a response that has passed [`Scope::admit_response`].
+    pub(in crate::service) fn outbound_prepaid<T: Outbound>(
+        &self,
+        mut response: T,
+        prepaid: Prepaid,
+    ) -> Result<T, Status> {
         if let Some(keyspace) = self.keyspace() {
-            self.charge_response(response.remove_prefix(keyspace)?);
+            self.charge_response(response.remove_prefix(keyspace)?, prepaid);
         }
         Ok(response)
     }
