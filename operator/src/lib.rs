@@ -25,6 +25,7 @@
 //! Must not know: the consensus core or the node. Members are reached only through the API.
 
 mod certificates;
+mod check;
 mod crd;
 mod desired;
 mod ids;
@@ -48,6 +49,7 @@ mod tests;
 mod validate;
 
 pub use certificates::{Authority, ClusterNames, Holder, Issued, Use};
+pub use check::{Checked, check};
 pub use crd::{
     ANNOTATION_FORCE_PROMOTION, ANNOTATION_RECOVER_QUORUM, ANNOTATION_REPLACE_MEMBER,
     ANNOTATION_RESTARTED_AT, ANNOTATION_TRANSFER_LEADER, ConditionStatus, KvClusterStatus,

@@ -1,9 +1,10 @@
-//! `quorate operator`: runs the operator, prints the KvCluster CRD, and validates manifests.
+//! `quorate operator`: runs the operator, prints the CRDs, and validates manifests.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
+use quorate_operator::Checked;
+use serde_json::{Value, json};
 
 use super::operator_run;
 use crate::failure::Failure;
@@ -33,14 +34,14 @@ enum OperatorCommand {
     /// Print the CustomResourceDefinitions.
     #[command(after_help = "Example:\n  quorate operator crd | kubectl apply -f -")]
     Crd,
-    /// Validate a KvCluster manifest without applying it.
+    /// Validate a manifest without applying it.
     #[command(after_help = "\
 Example:
   quorate operator check deploy/examples/kvcluster.yaml
 
 The exit code is 2 if the manifest is invalid.")]
     Check {
-        /// The KvCluster manifest (YAML).
+        /// A YAML file with KvCluster and KvKeyspace resources.
         #[arg(value_name = "MANIFEST")]
         manifest: PathBuf,
     },
@@ -59,27 +60,50 @@ pub async fn run(args: OperatorArgs, common: &Common) -> Result<(), Failure> {
             let shown = path.display().to_string();
             let text = quorate_api::text::decode(&input::read(Some(&path), 1)?)
                 .map_err(|why| Failure::usage(format!("{shown}: {why}.")))?;
-            let desired = quorate_operator::validated(&shown, &text, super::member_settings)
+            let checked = quorate_operator::check(&shown, &text, super::member_settings)
                 .map_err(Failure::usage)?;
-            if printer.format() == Format::Json {
-                return printer.json(&json!({
-                    "name": desired.name,
-                    "replicas": desired.replicas,
-                    "warnings": desired.warnings,
-                }));
+            match printer.format() {
+                Format::Json => printer.json(&document(&checked)),
+                Format::Simple | Format::Table => print(&printer, &shown, &checked),
             }
-            for warning in &desired.warnings {
-                printer.line(format!("warning: {warning}"))?;
-            }
-            let members = if desired.replicas == 1 {
-                "member"
-            } else {
-                "members"
-            };
-            printer.line(format!(
-                "{shown}: cluster {:?}, {} {members}",
-                desired.name, desired.replicas
-            ))
         }
     }
+}
+
+fn document(checked: &Checked) -> Value {
+    let clusters = Vec::from_iter(
+        checked
+            .clusters
+            .iter()
+            .map(|it| json!({"name": it.name, "replicas": it.replicas, "warnings": it.warnings})),
+    );
+    // Scripts read the fields of a single cluster at the top level.
+    let mut document = match &clusters[..] {
+        [only] => only.clone(),
+        _ => json!({}),
+    };
+    let keyspace = |(name, count): &(String, usize)| json!({"name": name, "partitions": count});
+    document["keyspaces"] = checked.keyspaces.iter().map(keyspace).collect();
+    document["clusters"] = clusters.into();
+    document
+}
+
+fn print(printer: &Printer, file: &str, checked: &Checked) -> Result<(), Failure> {
+    for cluster in &checked.clusters {
+        for warning in &cluster.warnings {
+            printer.line(format!("warning: {warning}"))?;
+        }
+        let (name, count) = (&cluster.name, cluster.replicas);
+        let noun = if count == 1 { "member" } else { "members" };
+        printer.line(format!("{file}: cluster {name:?}, {count} {noun}"))?;
+    }
+    for (name, count) in &checked.keyspaces {
+        let noun = if *count == 1 {
+            "partition"
+        } else {
+            "partitions"
+        };
+        printer.line(format!("{file}: keyspace {name:?}, {count} {noun}"))?;
+    }
+    Ok(())
 }

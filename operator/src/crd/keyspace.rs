@@ -181,6 +181,9 @@ pub struct PartitionStatus {
     pub used_bytes: u64,
 }
 
+pub const KEYSPACE_NAME: &str = "metadata.name must start with a letter, and have at most 45 lowercase letters, digits and hyphens";
+pub const OTHER_RESOURCES: &str =
+    "one partition must have no resources, so that it stores all the others";
 pub const PARTITIONS_STAY: &str = "a partition cannot be removed";
 pub const CLUSTERS_DIFFER: &str = "each partition must be in a different cluster";
 pub const NO_KAMAJI: &str =
@@ -190,7 +193,7 @@ pub(super) const KEYSPACE_RULES: &[CelRule] = &[
     rule(
         &[],
         "oldSelf.hasValue() || self.metadata.name.matches('^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$')",
-        "metadata.name must start with a letter, and have at most 45 lowercase letters, digits and hyphens",
+        KEYSPACE_NAME,
     ),
     rule(
         &["spec", "partitions"],
@@ -205,7 +208,7 @@ pub(super) const KEYSPACE_RULES: &[CelRule] = &[
     rule(
         &["spec", "partitions"],
         "self.exists(it, !has(it.resources) || size(it.resources) == 0)",
-        "one partition must have no resources, so that it stores all the others",
+        OTHER_RESOURCES,
     ),
     rule(
         &["spec", "partitions"],

@@ -6,11 +6,15 @@ use quorate_api::keyspace::v1::Settings;
 use quorate_api::routes::{check_prefixes, is_routed};
 
 use super::{client_name, credentials_name, routed};
-use crate::crd::{CLUSTERS_DIFFER, ClientSecretFormat, KvKeyspace, NO_KAMAJI, PARTITIONS_STAY};
+use crate::crd::{
+    CLUSTERS_DIFFER, ClientSecretFormat, KEYSPACE_NAME, KvKeyspace, NO_KAMAJI, OTHER_RESOURCES,
+    PARTITIONS_STAY,
+};
 use crate::quantity;
 
 /// Returns the settings in the order of `spec.partitions`. An error names the field.
 pub fn validate(keyspace: &KvKeyspace) -> Result<Vec<Settings>, String> {
+    check_name(keyspace.metadata.name.as_deref().unwrap_or_default())?;
     check_partitions(keyspace)?;
     check_secrets(keyspace)?;
     let limits = keyspace.spec.limits.clone().unwrap_or_default();
@@ -39,6 +43,17 @@ fn limit(path: &str, text: Option<&str>) -> Result<u64, String> {
              field"
         )
     })
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_allowed = |it| matches!(it, 'a'..='z' | '0'..='9' | '-');
+    let is_valid = name.len() <= 45
+        && name.starts_with(|it: char| it.is_ascii_lowercase())
+        && name.chars().all(is_allowed)
+        && !name.ends_with('-');
+    is_valid
+        .then_some(())
+        .ok_or_else(|| KEYSPACE_NAME.to_owned())
 }
 
 fn check_partitions(keyspace: &KvKeyspace) -> Result<(), String> {
@@ -72,6 +87,9 @@ fn check_partitions(keyspace: &KvKeyspace) -> Result<(), String> {
                 "{path}.resources: `{twice}` appears twice; keep one"
             ));
         }
+    }
+    if partitions.iter().all(|it| !it.resources.is_empty()) {
+        return Err(format!("spec.partitions: {OTHER_RESOURCES}"));
     }
     Ok(())
 }

@@ -206,6 +206,12 @@ fn array(
             format!("has {count} items; at most {limit} are allowed"),
         ));
     }
+    if let Some(least) = schema.get("minItems").and_then(Value::as_u64)
+        && (items.len() as u64) < least
+    {
+        let problem = format!("has {} items; list at least {least}", items.len());
+        return Err(wrong(tree.location, path, problem));
+    }
     let keys = schema.get("x-kubernetes-list-map-keys");
     if let Some(key) = keys.and_then(|keys| keys[0].as_str()) {
         let mut seen = BTreeSet::new();

@@ -143,24 +143,60 @@ pub fn cluster_names(file: &str, text: &str) -> Result<Vec<String>, ManifestErro
     Ok(names)
 }
 
+/// Reads the `KvCluster`s of a manifest.
+pub fn clusters(file: &str, text: &str) -> Result<Vec<KvCluster>, ManifestError> {
+    all_of_kind(file, text, KIND, &CLUSTER_SCHEMA)
+}
+
 /// Reads the `KvKeyspace`s of a manifest.
 pub fn keyspaces(file: &str, text: &str) -> Result<Vec<KvKeyspace>, ManifestError> {
+    all_of_kind(file, text, "KvKeyspace", &KEYSPACE_SCHEMA)
+}
+
+fn all_of_kind<T: DeserializeOwned>(
+    file: &str,
+    text: &str,
+    kind: &str,
+    schema: &Schema,
+) -> Result<Vec<T>, ManifestError> {
     let (mut all, mut names) = (Vec::new(), BTreeSet::new());
-    for document in read_documents(file, text)?
-        .into_iter()
-        .filter(|it| is_kind(it, "KvKeyspace"))
-    {
-        let at =
-            |path, problem: &str| Err(ManifestError::at(file, document.location, path, problem));
-        if document.field("apiVersion").and_then(Tree::text) != Some(API_VERSION) {
-            return at("apiVersion", &format!("must be `{API_VERSION}`"));
+    for document in read_documents(file, text)? {
+        if document.node == Node::Null
+            || kind_of(file, &document).map_err(|it| with_hint(text, it))? != kind
+        {
+            continue;
         }
-        if !name_of(&document).is_some_and(|it| names.insert(it.to_owned())) {
-            return at("metadata.name", "each KvKeyspace needs a name of its own");
+        check_version(file, &document).map_err(|it| with_hint(text, it))?;
+        if name_of(&document).is_some_and(|it| !names.insert(it.to_owned())) {
+            let problem = format!("another {kind} has this name; rename one, or use two files");
+            return Err(ManifestError::at(
+                file,
+                document.location,
+                "metadata.name",
+                problem,
+            ));
         }
-        all.push(decode(file, text, document, &KEYSPACE_SCHEMA)?);
+        all.push(decode(file, text, document, schema)?);
     }
     Ok(all)
+}
+
+fn kind_of<'a>(file: &str, document: &'a Tree) -> Result<&'a str, ManifestError> {
+    document.field("kind").and_then(Tree::text).ok_or_else(|| {
+        let problem = format!("is missing; write `kind: {KIND}`");
+        ManifestError::at(file, document.location, "kind", problem)
+    })
+}
+
+fn check_version(file: &str, document: &Tree) -> Result<(), ManifestError> {
+    let field = document.field("apiVersion");
+    let problem = match field.and_then(Tree::text) {
+        Some(API_VERSION) => return Ok(()),
+        Some(other) => format!("`{}` is not supported; use `{API_VERSION}`", excerpt(other)),
+        None => format!("is missing; write `apiVersion: {API_VERSION}`"),
+    };
+    let at = field.unwrap_or(document).location;
+    Err(ManifestError::at(file, at, "apiVersion", problem))
 }
 
 fn is_kind(document: &Tree, kind: &str) -> bool {
@@ -281,29 +317,12 @@ fn only_cluster(file: &str, documents: Vec<Tree>) -> Result<Tree, ManifestError>
         if document.node == Node::Null {
             continue;
         }
-        let text = |name: &str| document.field(name).and_then(Tree::text).map(str::to_owned);
-        let (version, kind) = (text("apiVersion"), text("kind"));
-        let Some(kind) = kind else {
-            let problem = format!("is missing; write `kind: {KIND}`");
-            return Err(ManifestError::at(file, document.location, "kind", problem));
-        };
+        let kind = kind_of(file, &document)?;
         if kind != KIND {
-            others.insert(excerpt(&kind).into_owned());
+            others.insert(excerpt(kind).into_owned());
             continue;
         }
-        if version.as_deref() != Some(API_VERSION) {
-            let problem = match version {
-                Some(version) => format!(
-                    "`{}` is not supported; use `{API_VERSION}`",
-                    excerpt(&version)
-                ),
-                None => format!("is missing; write `apiVersion: {API_VERSION}`"),
-            };
-            let at = document
-                .field("apiVersion")
-                .map_or(document.location, |tree| tree.location);
-            return Err(ManifestError::at(file, at, "apiVersion", problem));
-        }
+        check_version(file, &document)?;
         if let Some(first) = &cluster {
             let problem = format!(
                 "is the second {KIND}; the first is at line {}. Keep one {KIND} in a file",

@@ -219,6 +219,7 @@ const OPERATOR: &[&str] = &[
     "plan",
     "status",
     "keyspace",
+    "check",
     "reconcile",
     "platform",
     "process",

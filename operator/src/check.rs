@@ -1,0 +1,50 @@
+//! Validates all clusters and keyspaces of a manifest, for `quorate operator check`.
+//!
+//! Must not know: where the manifest came from, other than its name for messages.
+
+use kube::ResourceExt as _;
+use quorate_api::text::excerpt;
+
+use crate::crd::KvCluster;
+use crate::desired::Desired;
+use crate::record::Record;
+use crate::validate::{SettingsCheck, validate};
+use crate::{keyspace, manifest};
+
+/// The resources of a valid manifest, in their order.
+pub struct Checked {
+    /// The desired state of each `KvCluster`.
+    pub clusters: Vec<Desired>,
+    /// The name of each `KvKeyspace`, and the number of its partitions.
+    pub keyspaces: Vec<(String, usize)>,
+}
+
+/// Validates a manifest. An error names `file` and the first invalid resource.
+pub fn check(file: &str, text: &str, settings: SettingsCheck) -> Result<Checked, String> {
+    let mut keyspaces = Vec::new();
+    for keyspace in manifest::keyspaces(file, text).map_err(|it| it.to_string())? {
+        let name = keyspace.name_any();
+        let partitions = keyspace::validate(&keyspace)
+            .map_err(|why| format!("{file}: KvKeyspace {:?}: {why}", excerpt(&name)))?;
+        keyspaces.push((name, partitions.len()));
+    }
+    let validated = |cluster: &KvCluster| {
+        validate(cluster, &Record::default(), settings).map_err(|why| {
+            format!(
+                "{file}: KvCluster {:?}: {why}",
+                excerpt(&cluster.name_any())
+            )
+        })
+    };
+    let parsed = manifest::clusters(file, text).map_err(|it| it.to_string())?;
+    let clusters = if parsed.len() > 1 || !keyspaces.is_empty() {
+        parsed.iter().map(validated).collect::<Result<_, _>>()?
+    } else {
+        // This also rejects a file without any resource of ours.
+        vec![manifest::validated(file, text, settings)?]
+    };
+    Ok(Checked {
+        clusters,
+        keyspaces,
+    })
+}
