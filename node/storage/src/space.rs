@@ -37,7 +37,7 @@ pub const fn segment_bytes_max(total_bytes: u64) -> u64 {
 
 /// A bulk copy syncs after this many bytes. A sync of more would delay the syncs of a write-ahead
 /// log on the same disk, and with them every write.
-pub const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
+pub const UNSYNCED_BYTES_MAX: u64 = 256 << 10;
 
 /// Returns whether a bulk copy must sync after it has written `span` of its file.
 pub const fn is_sync_due(span: Range<u64>) -> bool {

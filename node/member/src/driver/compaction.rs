@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Bytes of a segment rewritten at once.
-const STEP_BYTES: u64 = 1 << 20;
+const STEP_BYTES: u64 = 256 << 10;
 /// After a step the thread rests this many times as long as the step took: a quarter of one core.
 const REST: u32 = 3;
 /// Shortest rest after a step.

@@ -20,7 +20,7 @@ use super::segment;
 use super::snapshot::{self, ChunkPlace, Contents, SnapshotFile, SnapshotId, unpack};
 use super::{Installed, Options};
 use crate::error::Error;
-use crate::space::{is_short, is_sync_due};
+use crate::space::{UNSYNCED_BYTES_MAX, is_short};
 use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, File, OpenMode, read_full};
 use quorate_raft::mark;
@@ -51,6 +51,8 @@ pub struct SnapshotReceiver {
     id: SnapshotId,
     contents: Contents,
     parts: Vec<Part>,
+    /// The bytes that are written between two syncs.
+    piece_bytes: usize,
     /// Everything is durable and was read back, and nothing was written since.
     verified: bool,
 }
@@ -101,6 +103,7 @@ impl SnapshotReceiver {
             id,
             contents,
             parts,
+            piece_bytes: UNSYNCED_BYTES_MAX as usize,
             verified: false,
         };
         receiver.check_room()?;
@@ -148,24 +151,32 @@ impl SnapshotReceiver {
         let place = self.contents.place(number).ok_or_else(|| refuse(what))?;
         let mut scratch = Vec::new();
         let bytes = unpack(wire, &place, &mut scratch).map_err(refuse)?;
-        let part = &mut self.parts[place.file];
-        let present = &mut part.present[(place.offset / CHUNK_BYTES as u64) as usize];
+        let chunk = (place.offset / CHUNK_BYTES as u64) as usize;
         // A part that is linked to a segment of the log is whole, so that it is never written.
-        if *present {
+        if self.parts[place.file].present[chunk] {
             return Ok(Received::Duplicate);
         }
-        let file = self.disk.open(&part.path, OpenMode::Existing);
-        let write = file.and_then(|file| file.write_all_at(bytes, place.offset).map(|()| file));
-        let file = write.map_err(|e| aborted(Error::write("write", &part.path)(e)))?;
-        *present = true;
         self.verified = false;
-        let end = place.offset + place.len as u64;
-        let ends_long_file = place.offset > 0 && end == self.contents.files[place.file].len;
-        if is_sync_due(place.offset..end) || ends_long_file {
-            file.sync()
-                .map_err(|error| self.distrust(place.file, error))?;
-        }
+        self.store(&place, bytes)?;
+        self.parts[place.file].present[chunk] = true;
         Ok(Received::Stored)
+    }
+
+    fn store(&self, place: &ChunkPlace, bytes: &[u8]) -> Result<(), Error> {
+        let path = &self.parts[place.file].path;
+        let failed = |error| aborted(Error::write("write", path)(error));
+        let file = self.disk.open(path, OpenMode::Existing).map_err(failed)?;
+        let mut offset = place.offset;
+        for piece in bytes.chunks(self.piece_bytes) {
+            file.write_all_at(piece, offset).map_err(failed)?;
+            offset += piece.len() as u64;
+            // A small file is synced only when it is verified.
+            if offset >= UNSYNCED_BYTES_MAX {
+                file.sync()
+                    .map_err(|error| self.distrust(place.file, error))?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes all parts after a failed sync, because what was written is unknown now (W6).
@@ -179,6 +190,8 @@ impl SnapshotReceiver {
         &mut self,
         mut read: impl FnMut(usize) -> Result<Vec<u8>, Error>,
     ) -> Result<(), Error> {
+        // This is a restore, so its own speed matters more than the syncs that it delays.
+        self.piece_bytes = CHUNK_BYTES;
         let mut number = 0;
         while let Some(place) = self.contents.place(number) {
             self.write_chunk(self.id, number, &read(1 + place.len)?)?;

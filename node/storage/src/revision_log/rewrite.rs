@@ -13,13 +13,13 @@ use super::seal;
 use super::segment::{self, HEADER_BYTES};
 use super::shared::{Row, RowName, Shared};
 use crate::error::Error;
-use crate::space::is_sync_due;
+use crate::space::{UNSYNCED_BYTES_MAX, is_sync_due};
 use quorate_base::env::{File, OpenMode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-const WRITE_BYTES: usize = 1 << 20;
+const WRITE_BYTES: usize = UNSYNCED_BYTES_MAX as usize;
 
 pub(super) struct Run {
     pub inputs: Vec<Listed>,

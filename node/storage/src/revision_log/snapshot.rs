@@ -16,7 +16,7 @@ use super::segment::{self, HEADER_BYTES};
 use super::shared::Shared;
 use super::{receive, recover};
 use crate::error::Error;
-use crate::space::{has_room, is_sync_due};
+use crate::space::{UNSYNCED_BYTES_MAX, has_room, is_sync_due};
 use bytes::Bytes;
 use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
@@ -355,10 +355,10 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
     }
     let file = dir.disk().open(&path, OpenMode::CreateNew);
     let file = file.map_err(|e| aborted(e, "create", &path))?;
-    let mut buffer = seal::chunk_buffer(tail.end);
+    let mut buffer = vec![0; tail.end.min(UNSYNCED_BYTES_MAX) as usize];
     let mut offset = 0;
     while offset < tail.end {
-        let want = (tail.end - offset).min(CHUNK_BYTES as u64) as usize;
+        let want = (tail.end - offset).min(UNSYNCED_BYTES_MAX) as usize;
         let read = read_full(tail.file.as_ref(), &mut buffer[..want], offset);
         let read = read.map_err(Error::read(&path))?;
         file.write_all_at(&buffer[..read], offset)
