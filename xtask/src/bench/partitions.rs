@@ -23,6 +23,8 @@ const SCALING_GOAL: f64 = 2.4;
 /// Each member gets this share of a core, so that nine members and the load fit on two cores.
 const CPU_PERCENT: u32 = 10;
 const PAUSE_GOAL_SECONDS: f64 = 3.0;
+const PUT_INTERVAL: Duration = Duration::from_millis(10);
+const CONTEXTS: &str = "contexts.json";
 
 /// Clusters with the user t0. The contexts c0, c1 and so on name them.
 struct Pool {
@@ -32,6 +34,10 @@ struct Pool {
 
 impl Pool {
     fn start(stage: &Stage, size: u16) -> Result<Self> {
+        let contexts = stage.dir.join(CONTEXTS);
+        if contexts.exists() {
+            std::fs::remove_file(contexts)?;
+        }
         let (mut clusters, mut admins) = (Vec::new(), Vec::new());
         for number in 0..size {
             let (server, dir) = (
@@ -59,7 +65,7 @@ fn run(stage: &Stage, line: &str) -> Result<()> {
         .args(line.split(' '))
         .arg("--user=root")
         .env("QUORATE_PASSWORD", "root")
-        .env("QUORATE_CONTEXTS", stage.dir.join("contexts.json"))
+        .env("QUORATE_CONTEXTS", stage.dir.join(CONTEXTS))
         .stdout(Stdio::null())
         .status()?;
     ensure!(status.success(), "`quorate {line}` failed");
@@ -122,7 +128,7 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
     let (mut last, mut pause) = (began, Duration::ZERO);
     std::thread::scope(|scope| {
         let mover = scope.spawn(|| run(stage, "keyspace move t0 --context=c0 --to=c1"));
-        let mut has_ended = false;
+        let (mut has_ended, mut attempts) = (false, 0);
         while !has_ended {
             has_ended = mover.is_finished();
             match tenants[home].call("kv/put", &put(format!("new/{written}"))) {
@@ -134,7 +140,8 @@ fn moving(stage: &Stage) -> Result<Vec<String>> {
                 }
                 Err(error) => ensure!(error.to_string().contains("is moving"), error),
             }
-            std::thread::sleep(Duration::from_millis(10));
+            attempts += 1;
+            std::thread::sleep((PUT_INTERVAL * attempts).saturating_sub(began.elapsed()));
         }
         mover.join().expect("the thread does not panic")
     })?;

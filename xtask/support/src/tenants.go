@@ -11,6 +11,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"flag"
@@ -20,6 +21,7 @@ import (
 	"math"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -174,6 +176,19 @@ func flood() {
 	}
 }
 
+// flooded runs the flood in another process at a low priority. A real tenant decodes its responses
+// on its own machine, and its garbage collector does not pause its neighbor.
+func flooded() {
+	other := exec.Command("nice", "-n", "19", os.Args[0], "--endpoints="+*endpoints, "flood")
+	other.Stderr = os.Stderr
+	input, output := must(other.StdinPipe()), must(other.StdoutPipe())
+	must(other, other.Start())
+	must(bufio.NewReader(output).ReadString('\n'))
+	calm()
+	must(input, input.Close())
+	must(other, other.Wait())
+}
+
 type partition struct {
 	Endpoints []string
 	Prefixes  [][]byte
@@ -227,8 +242,10 @@ func main() {
 	case "calm":
 		calm()
 	case "flooded":
+		flooded()
+	case "flood":
 		flood()
-		calm()
+		fmt.Println("full")
 	case "routed":
 		routed()
 	default:

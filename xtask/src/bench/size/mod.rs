@@ -102,7 +102,16 @@ impl Shape {
 }
 
 fn selected<'a>(stage: &'a Stage) -> impl Iterator<Item = &'static Shape> + 'a {
-    SHAPES.iter().filter(|shape| stage.selects(shape.title))
+    SHAPES
+        .iter()
+        .filter(|shape| operations(stage, shape).next().is_some())
+}
+
+/// Returns the selected operations, which have names such as "size: small keys, restart".
+fn operations(stage: &Stage, shape: &Shape) -> impl Iterator<Item = (&'static str, Operation)> {
+    OPERATIONS
+        .into_iter()
+        .filter(move |(name, _)| stage.selects(&format!("{}, {name}", shape.title)))
 }
 
 /// Fails if the disk is too small for the selected trials, so that a long run fails at its start.
@@ -124,9 +133,9 @@ fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
     let [few, many] = shape.sizes(stage);
     let small = measure(stage, shape, few, archive_fits)?;
     let large = measure(stage, shape, many, archive_fits)?;
-    for ((name, _), (small, large)) in OPERATIONS.iter().zip(small.iter().zip(&large)) {
+    for ((name, _), (small, large)) in operations(stage, shape).zip(small.iter().zip(&large)) {
         let mut title = format!("{}, {name}", shape.title);
-        if *name == "backup" && !archive_fits {
+        if name == "backup" && !archive_fits {
             title += " on two members";
         }
         let growth = large.seconds / small.seconds;
@@ -161,7 +170,7 @@ fn measure(stage: &Stage, shape: &Shape, keys: u32, archive_fits: bool) -> Resul
     println!("{}, {} keys", shape.title, number(keys.into(), 0));
     let mut store = Store::load(stage, shape, keys, archive_fits)?;
     let mut timings = Vec::new();
-    for (name, operation) in OPERATIONS {
+    for (name, operation) in operations(stage, shape) {
         let timing = operation(&mut store).with_context(|| format!("{name} with {keys} keys"))?;
         println!(
             "  {name:<12} {:>8.2} s; the p99 of concurrent puts is {:.1} ms, and usually {:.1} ms",
