@@ -10,7 +10,11 @@ pub fn explain(error: &Error, text: &str) -> String {
     match error.without_snippet() {
         Error::DuplicateMappingKey { key, .. } => {
             let key = crate::text::excerpt(key.as_deref().unwrap_or_default());
-            format!("the key {key:?} appears twice; keep one of them")
+            let remedy = match &*key {
+                "apiVersion" | "kind" => "separate resources with a line `---`",
+                _ => "keep one of them",
+            };
+            format!("the key {key:?} appears twice; {remedy}")
         }
         Error::MultipleDocuments { .. } => "a second document starts here; keep one".to_owned(),
         Error::Budget { .. }

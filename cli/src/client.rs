@@ -425,7 +425,7 @@ const REMEDIES: &[(&str, &str)] = &[
         "database space exceeded",
         "Writes are rejected until space is freed. `quorate status` shows whether the quota or a \
          disk is full. If it reports an alarm, run `quorate alarm disarm` after you free space. \
-         In a keyspace, delete keys or ask for a larger quota.",
+         In a keyspace, check `quorate keyspace usage`, and delete keys or ask for a larger quota.",
     ),
     ("request is too large", SPLIT_REQUEST),
     ("message larger than max", SPLIT_REQUEST),

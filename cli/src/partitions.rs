@@ -67,6 +67,14 @@ impl Partitions {
         self.clients[partition].again()
     }
 
+    /// Returns the name and the client of each partition. Without prefixes, there is one unnamed.
+    pub fn all(&self) -> impl Iterator<Item = (Option<&str>, Client)> {
+        (0..self.clients.len()).map(|index| {
+            let name = self.table.as_ref().map(|it| &*it.partitions()[index].name);
+            (name, self.client(index))
+        })
+    }
+
     /// Returns the parts of a range in key order, each with the number of its partition.
     pub fn split(&self, interval: &Interval) -> Vec<(usize, Interval)> {
         let Some(table) = &self.table else {

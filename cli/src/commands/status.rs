@@ -200,7 +200,6 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "raft_applied_index": status.raft_applied_index,
             "db_size_bytes": status.db_size,
             "db_size_in_use_bytes": status.db_size_in_use,
-            "db_size_quota_bytes": status.db_size_quota,
             "errors": status.errors,
         }),
         Err(error) => json!({

@@ -289,6 +289,11 @@ fn expectation(pattern: &str) -> String {
             "T[0-2][0-9]:",
             "is not a revision or a time; write it as in `2026-01-31T14:30:00Z`",
         ),
+        ("[KMGT]i", "is not a size; write it as in `512Mi` or `512M`"),
+        (
+            "*/[a-z0-9]+$",
+            "is not a resource; write it as in `/events` or `coordination.k8s.io/leases`",
+        ),
         ("(/[^/]+)", "is not an absolute path without a final slash"),
         (
             "[-a-z0-9]",

@@ -29,6 +29,8 @@ use crate::validate::{SettingsCheck, validate};
 /// The largest manifest, in bytes: what an object may be on Kubernetes, with room for comments.
 pub const MANIFEST_BYTES_MAX: usize = 1 << 20;
 
+const KEYSPACE_KIND: &str = "KvKeyspace";
+
 type Schema = Result<Value, serde_json::Error>;
 
 /// A schema takes longer to build than a manifest takes to check.
@@ -150,7 +152,7 @@ pub fn clusters(file: &str, text: &str) -> Result<Vec<KvCluster>, ManifestError>
 
 /// Reads the `KvKeyspace`s of a manifest.
 pub fn keyspaces(file: &str, text: &str) -> Result<Vec<KvKeyspace>, ManifestError> {
-    all_of_kind(file, text, "KvKeyspace", &KEYSPACE_SCHEMA)
+    all_of_kind(file, text, KEYSPACE_KIND, &KEYSPACE_SCHEMA)
 }
 
 fn all_of_kind<T: DeserializeOwned>(
@@ -182,10 +184,20 @@ fn all_of_kind<T: DeserializeOwned>(
 }
 
 fn kind_of<'a>(file: &str, document: &'a Tree) -> Result<&'a str, ManifestError> {
-    document.field("kind").and_then(Tree::text).ok_or_else(|| {
-        let problem = format!("is missing; write `kind: {KIND}`");
-        ManifestError::at(file, document.location, "kind", problem)
-    })
+    let text = |name| document.field(name).and_then(Tree::text);
+    let problem = match text("kind") {
+        None => format!("is missing; write `kind: {KIND}`"),
+        Some(kind)
+            if text("apiVersion") == Some(API_VERSION) && !matches!(kind, KIND | KEYSPACE_KIND) =>
+        {
+            format!(
+                "`{}` is not supported; use `{KIND}` or `{KEYSPACE_KIND}`",
+                excerpt(kind)
+            )
+        }
+        Some(kind) => return Ok(kind),
+    };
+    Err(ManifestError::at(file, document.location, "kind", problem))
 }
 
 fn check_version(file: &str, document: &Tree) -> Result<(), ManifestError> {

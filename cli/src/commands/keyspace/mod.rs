@@ -2,6 +2,7 @@
 
 mod moving;
 mod routing;
+mod usage;
 
 use crate::client::{Client, needing_root};
 use crate::contexts::Contexts;
@@ -28,7 +29,8 @@ Examples:
   quorate keyspace remove shop --delete-keys
 
 The clients of a keyspace see it as their own store. Root sees its keys under keyspaces/NAME/. \
-Authentication must be enabled, and all commands but `routes` need the root role.")]
+Authentication must be enabled, and all commands but `routes` and `usage` \
+need the root role.")]
 pub struct KeyspaceArgs {
     #[command(subcommand)]
     action: Action,
@@ -68,6 +70,8 @@ enum Action {
         /// The keyspace's name. Omit it as a client of a keyspace, to show your own.
         name: Option<String>,
     },
+    /// As the client of a keyspace, show the size and the quota of each partition.
+    Usage,
     /// Move a keyspace to another cluster while it is in use.
     Move(moving::MoveArgs),
     /// Reject the clients of a keyspace. Its keys stay, and its leases keep expiring.
@@ -162,6 +166,7 @@ pub async fn run(args: KeyspaceArgs, common: &Common) -> Result<(), Failure> {
         }
         Action::Route(args) => routing::route(args, common).await,
         Action::Routes { name } => return routing::show(name, common).await,
+        Action::Usage => return usage::show(common).await,
         Action::Move(args) => return moving::run(args, common).await.map_err(needing_root),
         Action::Suspend(keyspace) => set_suspended(&client, keyspace, true).await,
         Action::Resume(keyspace) => set_suspended(&client, keyspace, false).await,
