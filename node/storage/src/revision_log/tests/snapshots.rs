@@ -170,8 +170,10 @@ fn d09_a_transfer_goes_on_after_a_restart_with_what_survived() {
     let missing: Vec<u32> = receiver.missing().collect();
     assert_eq!(missing.len(), snapshot.chunk_count() as usize - 3);
     assert!(![0, 3, 5].iter().any(|number| missing.contains(number)));
-    // The first chunk of a file is not synced until the second one arrives.
-    send(&mut receiver, &snapshot, &[4]);
+    // The power fails between the syncs of one chunk.
+    target.stop_after(2);
+    let written = receiver.write_chunk(snapshot.id(), 4, &snapshot.chunk(4, false).unwrap());
+    assert!(matches!(written, Err(Error::Aborted { .. })), "{written:?}");
     drop(receiver);
     target.lose_power(Loss::Torn);
     let mut receiver = begin(&target, &snapshot);
