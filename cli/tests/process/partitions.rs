@@ -109,12 +109,6 @@ fn commands_go_to_the_partition_of_their_key_and_listings_merge_all() {
             "app/a app/orders/1 app/orders/2 z"
         );
     }
-    sh.ok("keyspace set shop --quota=1Mi --context=b");
-    let used = sh.json("keyspace list --context=b")["keyspaces"][0]["used_bytes"].take();
-    let usage = json!({"name": "orders", "used_bytes": used, "quota_bytes": 1 << 20});
-    wait_for("the tenant to see its usage", || {
-        sh.json(&format!("keyspace usage {SHOP}"))["partitions"][1] == usage
-    });
     let some = sh.json(&format!("list --limit=3 {SHOP}"));
     assert_eq!((&some["count"], &some["more"]), (&json!(4), &json!(true)));
     assert_eq!(sh.json(&format!("ls {SHOP}"))["children"][0]["keys"], 3);
@@ -160,6 +154,20 @@ fn commands_go_to_the_partition_of_their_key_and_listings_merge_all() {
     sh.ok("keyspace remove shop --context=b");
     sh.ok("keyspace add shop --client=shop --context=b");
     sh.fails(&route("carts/"), "use `quorate keyspace move`");
+}
+
+#[test]
+fn a_tenant_sees_the_usage_and_the_quota_of_another_partition() {
+    let (_clusters, sh) = pool("");
+    sh.ok("keyspace add shop --client=shop --context=b");
+    sh.ok("keyspace route shop --partition=main=a --partition=orders=b:orders/");
+    sh.ok(&format!("put orders/1 paid {SHOP}"));
+    sh.ok("keyspace set shop --quota=1Mi --context=b");
+    let used = sh.json("keyspace list --context=b")["keyspaces"][0]["used_bytes"].take();
+    let usage = json!({"name": "orders", "used_bytes": used, "quota_bytes": 1 << 20});
+    wait_for("the tenant to see its usage", || {
+        sh.json(&format!("keyspace usage {SHOP}"))["partitions"][1] == usage
+    });
 }
 
 #[test]
