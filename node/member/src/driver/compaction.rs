@@ -8,11 +8,10 @@ use crate::driver::inbox::Inbox;
 use crate::metrics::Metrics;
 use quorate_base::env::Clock;
 use quorate_kv::{Compactor, Progress, Pruned};
+use quorate_storage::space::UNSYNCED_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of a segment rewritten at once.
-const STEP_BYTES: u64 = 256 << 10;
 /// After a step the thread rests this many times as long as the step took: a quarter of one core.
 const REST: u32 = 3;
 /// Shortest rest after a step.
@@ -30,7 +29,7 @@ pub fn start(
 ) -> std::io::Result<BackgroundThread> {
     BackgroundThread::start("compaction", move || {
         let began_ns = clock.monotonic_ns();
-        let rest = match compactor.step(STEP_BYTES) {
+        let rest = match compactor.step(UNSYNCED_BYTES_MAX) {
             Ok(Pruned::Worked) => {
                 let took = Duration::from_nanos(clock.monotonic_ns() - began_ns);
                 (took * REST).max(REST_MIN)
