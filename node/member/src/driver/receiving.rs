@@ -44,7 +44,8 @@ impl Receiving {
         beat: Beat<'_>,
         save_seconds: Histogram,
     ) -> Result<Self, TransferError> {
-        let receiver = SnapshotReceiver::begin(disk, HISTORY_DIR, &offer.manifest, beat)
+        let (trusted, manifest) = (shared.trusted_segments(), &offer.manifest);
+        let receiver = SnapshotReceiver::begin_after(&trusted, disk, HISTORY_DIR, manifest, beat)
             .map_err(TransferError::snapshot)?;
         check_position(&offer.meta, receiver.meta(), &receiver.mark())?;
         Ok(Self {

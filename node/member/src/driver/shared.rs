@@ -9,7 +9,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_kv as kv;
-use quorate_storage::revision_log::Hold;
+use quorate_storage::revision_log::{Hold, Verified};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use tokio::sync::Notify;
@@ -32,4 +32,19 @@ pub struct Shared {
     pub volume: Volume,
     /// Set if the member backs up continuously.
     pub backup_hold: Option<Arc<Hold>>,
+    /// The segments of the snapshot that was installed last.
+    pub installed: ArcSwap<Verified>,
+}
+
+impl Shared {
+    /// Returns the segments that an incoming snapshot can reuse without reading them. There are
+    /// none once the member has caught up from the log, or has found damage.
+    pub fn trusted_segments(&self) -> Arc<Verified> {
+        let (installed, reader) = (self.installed.load_full(), self.reader.load());
+        let is_damaged = reader.as_ref().is_some_and(|it| it.damage().is_some());
+        if is_damaged || self.status.load().applied > installed.last.0 {
+            return Arc::default();
+        }
+        installed
+    }
 }

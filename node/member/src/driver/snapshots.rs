@@ -190,18 +190,22 @@ impl Driver {
             done,
         } = snapshot;
         let (disk, options) = (Arc::clone(&self.history.disk), self.history.options);
-        let inbox = self.shared.turns.inbox.clone();
+        let shared = Arc::clone(&self.shared);
         let mut keys = Some(self.core.begin_exchange());
         let thread = BackgroundThread::start("history", move || {
             // They make room for those that come.
             drop(keys.take()?);
-            if let Err(error) = receiver.install(&options) {
-                tracing::warn!(%error, "failed to install a snapshot");
+            match receiver.install(&options) {
+                Ok(_) => shared.installed.store(Arc::new(receiver.verified())),
+                Err(error) => {
+                    shared.installed.store(Arc::default());
+                    tracing::warn!(%error, "failed to install a snapshot");
+                }
             }
             let opened = kv::Store::open(Arc::clone(&disk), HISTORY_DIR, options);
             let opened = Box::new(opened.map(|(store, _)| store));
             // The node may have stopped meanwhile.
-            let _ = inbox.push_always(Event::StateOpened(opened));
+            let _ = shared.turns.inbox.push_always(Event::StateOpened(opened));
             None
         });
         let thread = thread.map_err(|error| {

@@ -70,6 +70,7 @@ impl Running {
             volume: Volume::new(Arc::clone(&env.disk), Arc::clone(&env.clock)),
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
+            installed: ArcSwap::default(),
         });
         let sink = Arc::new(PeerSink::new(
             Arc::clone(&shared),

@@ -101,6 +101,7 @@ impl Solo {
                 boot_nonce: 1,
                 applied: Notify::new(),
                 backup_hold: None,
+                installed: ArcSwap::default(),
                 is_watched: false.into(),
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),

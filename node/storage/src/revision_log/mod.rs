@@ -71,7 +71,7 @@ pub use hold::Hold;
 pub use peek::peek_row;
 pub use read::{LogReader, Pin};
 pub(crate) use receive::MANIFEST_BYTES_MAX;
-pub use receive::SnapshotReceiver;
+pub use receive::{SnapshotReceiver, Verified};
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
 pub use scrub::{Scrubbed, Scrubber};
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};

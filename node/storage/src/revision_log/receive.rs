@@ -23,8 +23,8 @@ use crate::error::Error;
 use crate::space::{UNSYNCED_BYTES_MAX, is_short};
 use quorate_base::checksum::crc32c;
 use quorate_base::env::{Disk, File, OpenMode, read_full};
-use quorate_raft::mark;
-use std::collections::BTreeSet;
+use quorate_raft::{LogIndex, mark};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -44,6 +44,18 @@ pub enum Received {
 /// wants to hear that it goes on. An error ends the reading.
 pub type Beat<'b> = &'b mut dyn FnMut() -> io::Result<()>;
 
+/// The segments of an installed snapshot, which were read back before the installation.
+///
+/// If the leader has trimmed its log during a transfer, another snapshot follows. Reading all
+/// segments again would take about as long as the first transfer, so the member might never catch
+/// up.
+#[derive(Debug, Default)]
+pub struct Verified {
+    /// The last entry of that snapshot.
+    pub last: LogIndex,
+    by_nonce: BTreeMap<u64, SnapshotFile>,
+}
+
 /// A snapshot that is arriving. Dropping it keeps what has arrived for the next try.
 pub struct SnapshotReceiver {
     disk: Arc<dyn Disk>,
@@ -61,6 +73,8 @@ pub struct SnapshotReceiver {
 struct Part {
     path: String,
     present: Vec<bool>,
+    /// It is a link to a [`Verified`] segment, so it is not read.
+    is_trusted: bool,
 }
 
 impl SnapshotReceiver {
@@ -73,6 +87,18 @@ impl SnapshotReceiver {
     /// more than there is room for. [`Error::Aborted`] when files could not be made, or `beat`
     /// ended it.
     pub fn begin(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        manifest: &[u8],
+        beat: Beat<'_>,
+    ) -> Result<Self, Error> {
+        Self::begin_after(&Verified::default(), disk, dir, manifest, beat)
+    }
+
+    /// Like [`SnapshotReceiver::begin`], but does not read the segments of the log that are in
+    /// `earlier`. The caller must not know of any damage in the log.
+    pub fn begin_after(
+        earlier: &Verified,
         disk: Arc<dyn Disk>,
         dir: &str,
         manifest: &[u8],
@@ -92,7 +118,15 @@ impl SnapshotReceiver {
             .unwrap_or_default();
         let mut parts = Vec::with_capacity(contents.files.len());
         for file in &contents.files {
-            parts.push(find_part(disk.as_ref(), dir, file, &own, beat)?);
+            let is_verified = earlier.by_nonce.get(&file.nonce) == Some(file);
+            parts.push(find_part(
+                disk.as_ref(),
+                dir,
+                file,
+                &own,
+                is_verified,
+                beat,
+            )?);
         }
         disk.sync_dir(&incoming)
             .map_err(|e| aborted(Error::write("sync", &incoming)(e)))?;
@@ -214,10 +248,21 @@ impl SnapshotReceiver {
         }
         drop(missing);
         for at in 0..self.parts.len() {
-            self.verify_part(at, beat)?;
+            if !self.parts[at].is_trusted {
+                self.verify_part(at, beat)?;
+            }
         }
         self.verified = true;
         Ok(())
+    }
+
+    /// Returns the snapshot's segments if they have been verified, and otherwise none.
+    pub fn verified(&self) -> Verified {
+        let files = self.contents.files.iter().filter(|_| self.verified);
+        Verified {
+            last: self.contents.mark.applied.index,
+            by_nonce: files.map(|file| (file.nonce, file.clone())).collect(),
+        }
     }
 
     fn verify_part(&mut self, at: usize, beat: Beat<'_>) -> Result<(), Error> {
@@ -376,6 +421,7 @@ fn find_part(
     dir: &str,
     described: &SnapshotFile,
     own: &Manifest,
+    is_verified: bool,
     beat: Beat<'_>,
 ) -> Result<Part, Error> {
     let (incoming, nonce) = (incoming(dir), described.nonce);
@@ -387,12 +433,20 @@ fn find_part(
         );
         // Only a link that is whole is kept: writing into it would write into the log.
         if disk.hard_link(&from, &path).is_ok() {
-            let file = disk.open(&path, OpenMode::ReadOnly);
-            let file = file.map_err(Error::read(&path))?;
-            let present = present_chunks(file.as_ref(), &path, described, beat)?;
+            let present = if is_verified {
+                vec![true; described.sums.len()]
+            } else {
+                let file = disk.open(&path, OpenMode::ReadOnly);
+                let file = file.map_err(Error::read(&path))?;
+                present_chunks(file.as_ref(), &path, described, beat)?
+            };
             if present.iter().all(|present| *present) {
                 mark!("snapshot: a segment is here already");
-                return Ok(Part { path, present });
+                return Ok(Part {
+                    path,
+                    present,
+                    is_trusted: is_verified,
+                });
             }
             disk.remove(&path)
                 .map_err(|e| aborted(Error::write("remove", &path)(e)))?;
@@ -412,7 +466,11 @@ fn find_part(
             .map_err(|e| aborted(Error::write("cut", &path)(e)))?;
     }
     let present = present_chunks(file.as_ref(), &path, described, beat)?;
-    Ok(Part { path, present })
+    Ok(Part {
+        path,
+        present,
+        is_trusted: false,
+    })
 }
 
 /// Which chunks of a part are there, found by reading them.

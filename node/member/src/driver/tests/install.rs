@@ -219,6 +219,7 @@ pub fn running<T>(
         boot_nonce: 1,
         applied: Notify::new(),
         backup_hold: None,
+        installed: ArcSwap::default(),
         is_watched: false.into(),
         feature_level: 1.into(),
         next_request: AtomicU64::new(1),
@@ -574,6 +575,37 @@ fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
     let (again, mut told) = arrived(&disk, (&snapshot, &meta), LEADER);
     driver.install(again).unwrap();
     assert_eq!(told.try_recv(), Ok(LogIndex(NEW)));
+}
+
+#[test]
+fn installed_segments_are_trusted_until_the_member_catches_up_or_finds_damage() {
+    let new = member();
+    let (snapshot, meta, _) = snapshot(&new);
+    let catch_up = |driver: &mut Driver, _: &SimDisk| {
+        let mut status = driver.core.status();
+        status.applied = NEW + 1;
+        driver.shared.status.store(Arc::new(status));
+    };
+    let read_damage = |driver: &mut Driver, disk: &SimDisk| {
+        for path in disk.files().iter().filter(|it| it.ends_with(".rev")) {
+            let bytes = disk.bytes(path);
+            if let Some(at) = bytes.windows(100).position(|found| found == [2; 100]) {
+                disk.flip(path, at, 0);
+            }
+        }
+        let request = kv::RangeRequest::new(kv::Interval::Key("key-2".into()));
+        driver.core.store().reader().range(&request).unwrap_err();
+    };
+    for end_trust in [catch_up, read_damage] {
+        let (disk, _) = follower(&new);
+        let mut driver = driver(&disk, &new);
+        hear_leader(&mut driver);
+        let (received, _told) = arrived(&disk, (&snapshot, &meta), LEADER);
+        install_whole(&mut driver, received).unwrap();
+        assert_eq!(driver.shared.trusted_segments().last, LogIndex(NEW));
+        end_trust(&mut driver, &disk);
+        assert_eq!(driver.shared.trusted_segments().last, LogIndex(0));
+    }
 }
 
 #[test]

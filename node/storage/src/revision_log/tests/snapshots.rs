@@ -399,6 +399,45 @@ fn segments_that_are_here_already_are_not_fetched_again() {
 }
 
 #[test]
+fn a_snapshot_that_follows_another_reads_only_its_new_segments() {
+    let (source, target) = (SimDisk::new(0), SimDisk::new(0));
+    let (mut machine, snapshot) = large(&source);
+    let mut receiver = begin(&target, &snapshot);
+    send_missing(&mut receiver, &snapshot);
+    let unverified = receiver.verified();
+    receiver.install(&small()).unwrap();
+    let verified = receiver.verified();
+    machine.put("new", b"1");
+    machine.mark();
+    machine.flush().unwrap();
+    let snapshot = machine.log.snapshotter().take(|_| Vec::new()).unwrap();
+    // Returns the numbers of chunks that are fetched and read.
+    let transfer = |earlier, disk: SimDisk| {
+        let (manifest, mut read) = (snapshot.manifest(), 0);
+        let count = &mut || {
+            read += 1;
+            Ok(())
+        };
+        let mut receiver =
+            SnapshotReceiver::begin_after(earlier, disk.door(), DIR, &manifest, count).unwrap();
+        let fetched = receiver.missing().count();
+        send_missing(&mut receiver, &snapshot);
+        receiver.verify(count).unwrap();
+        receiver.install(&small()).unwrap();
+        let copy = Machine::open(&disk).unwrap();
+        assert_eq!(copy.index.plain(), machine.index.plain());
+        (fetched, read)
+    };
+    let all = snapshot.chunk_count() as usize;
+    let (new, read) = transfer(&unverified, target.fork(0));
+    assert!(new < all);
+    assert_eq!(read, new + 2 * (all - new));
+    assert_eq!(transfer(&verified, target.fork(0)), (new, new));
+    // Segments that are no longer in the log are fetched, although they were verified once.
+    assert_eq!(transfer(&verified, SimDisk::new(0)), (all, all));
+}
+
+#[test]
 fn a_snapshot_outlives_compaction_and_its_directory_goes_with_it() {
     let disk = SimDisk::new(0);
     let mut machine = filled(&disk);
