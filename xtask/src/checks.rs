@@ -5,8 +5,8 @@ use crate::{chart, faults, planted, reference, tidy};
 use anyhow::{Result, bail};
 use quorate_support::{go, shell, wait};
 
-/// Kubernetes 1.37. A table of a later release reads the objects of earlier ones.
-const CLIENT_GO: &str = "v0.37.4";
+/// The version of the Go modules of Kubernetes 1.37.
+pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
 /// All static checks; writes nothing.
 pub fn ci() -> Result<()> {
@@ -95,7 +95,7 @@ pub fn codegen(check: bool) -> Result<()> {
     shell::run(&built("--example", "codegen")?, args)
 }
 
-/// Writes the table by which stored objects of Kubernetes are read.
+/// Writes the table that decodes stored Kubernetes objects, including those of earlier releases.
 pub fn kubernetes_types() -> Result<()> {
     let folder = shell::target().join("kubernetes-types");
     std::fs::create_dir_all(&folder)?;
@@ -103,7 +103,7 @@ pub fn kubernetes_types() -> Result<()> {
         shell::root().join("xtask/kubernetes-types/main.go"),
         folder.join("main.go"),
     )?;
-    let module = format!("module types\ngo 1.26\nrequire k8s.io/client-go {CLIENT_GO}\n");
+    let module = format!("module types\ngo 1.26\nrequire k8s.io/client-go {KUBERNETES_MODULES}\n");
     std::fs::write(folder.join("go.mod"), module)?;
     let table = shell::with_progress("Go", || go::run(&folder, &["run", "."]))?;
     Ok(std::fs::write(

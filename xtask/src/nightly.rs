@@ -24,7 +24,9 @@ pub enum Part {
     Auth,
     /// Simulates 50,000 seeds with backup, restores and a standby.
     Backup,
-    /// Simulates 50,000 more seeds, and checks that all seven parts reached each mark 100 times.
+    /// Simulates 50,000 seeds with keyspaces, their moves and their routes.
+    Keyspaces,
+    /// Simulates 50,000 more seeds, and checks that all these parts reached each mark 100 times.
     MoreNodes,
     /// Checks that the simulator finds its injected bugs.
     Planted,
@@ -38,6 +40,8 @@ pub enum Part {
     Fuzz,
     /// Tests canceled calls and 20,000 leases with etcd's Go client.
     GoClient,
+    /// Runs the storage tests of the Kubernetes API server against a keyspace.
+    KubernetesStorage,
     /// Runs tooz's tests, and Patroni under 100 faults.
     Foreign,
     /// Runs the comparison with etcd, and the long scenarios on Kubernetes.
@@ -82,11 +86,13 @@ pub fn run(part: Option<Part>) -> Result<()> {
         Part::Levels => simulate("--nodes --start 1000001 --seeds 50000"),
         Part::Auth => simulate("--nodes --start 2000001 --seeds 50000"),
         Part::Backup => simulate("--nodes --start 5000001 --seeds 50000"),
+        Part::Keyspaces => simulate("--nodes --start 9000001 --seeds 50000"),
         Part::Fuzz => fuzz::run(&fuzz::Options {
             targets: Vec::new(),
             seconds: 600,
         }),
         Part::GoClient => compat::run("go-client").and_then(|()| compat::run("startup-flags")),
+        Part::KubernetesStorage => compat::run("kubernetes-storage"),
         Part::Differential => compat::differential::run(&compat::differential::Options {
             requests: 200_000,
             seed: 2,

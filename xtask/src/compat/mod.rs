@@ -16,6 +16,7 @@ mod probes;
 mod rest;
 mod script;
 mod startup;
+mod storage;
 
 use anyhow::{Context, Result, bail};
 use player::Player;
@@ -47,6 +48,9 @@ struct Exchange {
 
 /// Runs every script whose name contains `filter` against both servers and prints the differences.
 pub fn run(filter: &str) -> Result<()> {
+    if filter == "kubernetes-storage" {
+        return storage::run(&cluster::quorate()?.program);
+    }
     let tools = etcd::oracle()?;
     let quorate = Server {
         more: PATIENT,
