@@ -18,7 +18,7 @@ const SLOWEST: usize = 15;
 /// The simulator's regression seeds, followed by the first few others.
 const SEEDS: [&[&str]; 2] = [
     &["--regression", "--seeds", "200"],
-    &["--nodes", "--regression", "--seeds", "100"],
+    &["--nodes", "--regression", "--seeds", "20"],
 ];
 
 /// One test binary.

@@ -291,12 +291,12 @@ pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
 /// The scenarios that CI runs for every commit.
 const ALWAYS: &[&str] = &[
-    "crd", "examples", "cel", "image", "install", "scale", "harm", "manual",
+    "crd", "examples", "image", "install", "scale", "harm", "manual",
 ];
 
 /// Three of four commits add one of these groups.
 const SHORT_GROUPS: [&[&str]; 3] = [
-    &["tls", "changes", "volumes"],
+    &["cel", "tls", "changes", "volumes"],
     &["users", "keyspaces", "plugin", "upgrade", "leave"],
     &["recover", "production", "kills", "retain", "ends"],
 ];

@@ -138,7 +138,8 @@ impl Api {
                 let Some((code, value)) = answer else {
                     return Err(std::io::Error::other("the connection was lost"));
                 };
-                let body = Full::new(bytes::Bytes::from(value.to_string()));
+                let body = serde_json::to_vec(&value).expect("a JSON value");
+                let body = Full::new(bytes::Bytes::from(body));
                 Ok(Response::builder()
                     .status(code)
                     .body(body)

@@ -85,6 +85,8 @@ impl Go {
             .args(args)
             .current_dir(dir)
             .envs([("CGO_ENABLED", "0"), ("GOFLAGS", "-mod=mod")])
+            // The compiler is faster when it collects garbage less often.
+            .env("GOGC", "400")
             .envs([("GOTOOLCHAIN", self.toolchain), ("GOWORK", "off")])
             .env_remove("GOROOT")
             .output()

@@ -878,7 +878,9 @@ async fn rotation_survives_a_fault_at_any_write() {
         writes > 40,
         "only {writes} writes: the faults below reach nothing"
     );
-    for number in 0..writes {
+    // Each rotation takes seconds, so only `cargo xtask nightly` fails every write.
+    let stride = std::env::var_os("QUORATE_ALL_FAULTS").map_or(3, |_| 1);
+    for number in (0..writes).step_by(stride) {
         life(Some((number, FAULTS[number % FAULTS.len()]))).await;
     }
 }
