@@ -38,11 +38,12 @@ pub struct Shared {
 
 impl Shared {
     /// Returns the segments that an incoming snapshot can reuse without reading them. There are
-    /// none once the member has caught up from the log, or has found damage.
+    /// none once the member has caught up from the log, or has found damage. Without a reader, as
+    /// during a repair, the damage is unknown, so there are none either.
     pub fn trusted_segments(&self) -> Arc<Verified> {
         let (installed, reader) = (self.installed.load_full(), self.reader.load());
-        let is_damaged = reader.as_ref().is_some_and(|it| it.damage().is_some());
-        if is_damaged || self.status.load().applied > installed.last.0 {
+        let is_intact = reader.as_ref().is_some_and(|it| it.damage().is_none());
+        if !is_intact || self.status.load().applied > installed.last.0 {
             return Arc::default();
         }
         installed

@@ -578,7 +578,7 @@ fn a_snapshot_that_is_installed_already_is_confirmed_to_its_sender() {
 }
 
 #[test]
-fn installed_segments_are_trusted_until_the_member_catches_up_or_finds_damage() {
+fn installed_segments_are_trusted_only_while_behind_and_intact() {
     let new = member();
     let (snapshot, meta, _) = snapshot(&new);
     let catch_up = |driver: &mut Driver, _: &SimDisk| {
@@ -596,7 +596,8 @@ fn installed_segments_are_trusted_until_the_member_catches_up_or_finds_damage() 
         let request = kv::RangeRequest::new(kv::Interval::Key("key-2".into()));
         driver.core.store().reader().range(&request).unwrap_err();
     };
-    for end_trust in [catch_up, read_damage] {
+    let stop_serving = |driver: &mut Driver, _: &SimDisk| driver.shared.reader.store(None);
+    for end_trust in [catch_up, read_damage, stop_serving] {
         let (disk, _) = follower(&new);
         let mut driver = driver(&disk, &new);
         hear_leader(&mut driver);
