@@ -7,8 +7,9 @@
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use std::net::IpAddr;
+use x509_parser::asn1_rs::{Class, Tag};
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
 const DAY_S: i64 = 86_400;
 
@@ -19,6 +20,7 @@ pub struct Certificate {
     pub serial: String,
     /// Whom it speaks of, as text (`CN=...`).
     pub subject: String,
+    /// The last common name of the subject, which etcd takes as the name of the user.
     pub common_name: Option<String>,
     pub issuer: String,
     /// First second of validity, since 1970.
@@ -52,9 +54,8 @@ impl Certificate {
         let common_name = parsed
             .subject()
             .iter_common_name()
-            .next()
-            .and_then(|name| name.as_str().ok())
-            .map(str::to_owned);
+            .last()
+            .and_then(attribute_text);
         let usage = parsed
             .extended_key_usage()
             .map_err(|_| "its extended key usage is malformed")?;
@@ -124,6 +125,38 @@ pub fn utc(seconds: i64) -> String {
         second / 60 % 60,
         second % 60
     )
+}
+
+/// Decodes one attribute of a subject as Go does. Returns `None` if Go rejects it.
+pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let (value, bytes) = (attribute.attr_value(), attribute.attr_value().data);
+    let latin1 = |is_allowed: fn(&u8) -> bool| {
+        let characters = bytes.iter().copied().map(char::from);
+        bytes.iter().all(is_allowed).then(|| characters.collect())
+    };
+    if value.class() != Class::Universal || value.header.is_constructed() {
+        return None;
+    }
+    match value.tag() {
+        Tag::Utf8String => String::from_utf8(bytes.to_vec()).ok(),
+        Tag::PrintableString => {
+            latin1(|byte| byte.is_ascii_alphanumeric() || b" &'()*+,-./:=?".contains(byte))
+        }
+        Tag::Ia5String => latin1(u8::is_ascii),
+        Tag::NumericString => latin1(|byte| byte.is_ascii_digit() || *byte == b' '),
+        Tag::TeletexString => latin1(|_| true),
+        Tag::BmpString => {
+            let (units, []) = bytes.strip_suffix(&[0, 0]).unwrap_or(bytes).as_chunks() else {
+                return None;
+            };
+            let character = |unit: &[u8; 2]| match u16::from_be_bytes(*unit) {
+                0xfdd0..=0xfdef | 0xfffe.. => None,
+                point => char::from_u32(point.into()),
+            };
+            units.iter().map(character).collect()
+        }
+        _ => None,
+    }
 }
 
 fn matches(pattern: &str, host: &str) -> bool {

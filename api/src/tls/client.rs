@@ -150,16 +150,18 @@ fn trusted(material: &Material) -> Result<Trust, FileError> {
     if let Some(ca) = &material.trusted_ca {
         return Trust::new(&ca.name, files::certificates(&ca.name, &ca.bytes)?);
     }
-    let mut roots = RootCertStore::empty();
-    for path in SYSTEM_BUNDLES.map(Path::new) {
-        if path.exists() {
-            let bundle = Pem::read(path)?;
-            // Old authorities that cannot be read are of no use to anybody.
-            roots.add_parsable_certificates(files::certificates(&bundle.name, &bundle.bytes)?);
-            break;
-        }
-    }
-    Ok(Trust::of_roots(Arc::new(roots)))
+    let Some(path) = SYSTEM_BUNDLES
+        .iter()
+        .map(Path::new)
+        .find(|path| path.exists())
+    else {
+        return Ok(Trust::of_roots(Arc::new(RootCertStore::empty())));
+    };
+    let bundle = Pem::read(path)?;
+    let mut certificates = files::certificates(&bundle.name, &bundle.bytes)?;
+    // The system's bundle can contain old CAs that cannot be parsed.
+    certificates.retain(|ca| webpki::anchor_from_trusted_cert(ca).is_ok());
+    Trust::new(&bundle.name, certificates)
 }
 
 /// Believes any certificate, as the user has asked for; that the other side holds its key is still

@@ -12,7 +12,7 @@ use x509_parser::asn1_rs::Any;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 
 const SEQUENCE: u8 = 0x30;
-const EXTENSIONS: u8 = 0xa3;
+pub(super) const EXTENSIONS: u8 = 0xa3;
 const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 const BASIC_CONSTRAINTS_OID: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
 
@@ -100,7 +100,7 @@ impl SignatureVerificationAlgorithm for AsIssued<'_> {
 }
 
 /// Splits a constructed DER value into the encodings of its elements.
-fn children(der: &[u8]) -> Option<Vec<&[u8]>> {
+pub(super) fn children(der: &[u8]) -> Option<Vec<&[u8]>> {
     let (mut rest, mut all) = (Any::from_der(der).ok()?.1.data, Vec::new());
     while !rest.is_empty() {
         let (tail, _) = Any::from_der(rest).ok()?;

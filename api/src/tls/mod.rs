@@ -13,8 +13,12 @@ pub mod certificate;
 pub mod client;
 pub mod files;
 mod leaf;
+mod names;
 mod p521;
 pub mod reason;
+mod rules;
+#[cfg(test)]
+mod tests;
 pub mod trust;
 pub mod verify;
 

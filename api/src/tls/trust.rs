@@ -1,14 +1,15 @@
 //! Verifies the certificate chains of servers and clients by the rules of etcd.
 //!
-//! webpki builds the chain and checks signatures, validity, purposes and constraints. Three rules
-//! of Go's `crypto/x509` are added. A trusted CA must itself be valid. Every issuer must be allowed
-//! to sign certificates. A leaf that is listed among the trusted certificates needs no issuer.
+//! webpki builds the chain and checks signatures, validity, purposes and constraints. The module
+//! `rules` adds the checks that only Go makes. As in Go, a leaf that is listed among the trusted
+//! certificates needs no issuer.
 
 use super::certificate::Certificate;
 use super::files::{self, FileError};
 use super::leaf::Leaf;
 use super::provider;
 use super::reason::{Unusable, webpki_error};
+use super::rules::{self, Purpose};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, ServerName, TrustAnchor, UnixTime,
@@ -20,7 +21,7 @@ use webpki::{
     CertRevocationList, EndEntityCert, KeyUsage, OwnedCertRevocationList, RevocationCheckDepth,
     RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath,
 };
-use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+use x509_parser::prelude::X509Certificate;
 
 /// The trusted CAs and revocation lists of one port or client.
 #[derive(Debug)]
@@ -41,7 +42,8 @@ impl Trust {
         })
     }
 
-    /// Trusts roots without their certificates. Their own validity cannot be checked.
+    /// Trusts roots without their certificates. Their own validity and limits cannot be checked,
+    /// so prefer [`Trust::new`].
     pub fn of_roots(roots: Arc<RootCertStore>) -> Self {
         Self {
             roots,
@@ -50,7 +52,7 @@ impl Trust {
         }
     }
 
-    /// Rejects the leaf certificates that a revocation list of the file `name` contains.
+    /// Rejects every chain with a certificate that a revocation list of the file `name` contains.
     pub fn revoke(
         &mut self,
         name: &str,
@@ -83,16 +85,26 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.verify(leaf, intermediates, KeyUsage::client_auth(), now)
+        self.verify(leaf, intermediates, Purpose::Client, now)
     }
 
     fn verify(
         &self,
         issued: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: KeyUsage,
+        purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), Error> {
+        let holder = rules::parse(issued)?;
+        rules::check_critical(&holder)?;
+        self.check_revocation(&holder)?;
+        for intermediate in intermediates {
+            self.check_revocation(&rules::parse(intermediate)?)?;
+        }
+        let usage = match purpose {
+            Purpose::Client => KeyUsage::client_auth(),
+            Purpose::Server => KeyUsage::server_auth(),
+        };
         let leaf = Leaf::new(issued);
         let parsed = EndEntityCert::try_from(&leaf.der).map_err(webpki_error)?;
         let supported = provider().signature_verification_algorithms.all;
@@ -106,10 +118,11 @@ impl Trust {
         });
         let bad_issuer = Cell::new(None);
         let check_path = |path: &VerifiedPath<'_>| {
-            self.check_issuers(path, now).map_err(|why| {
-                bad_issuer.set(Some(why));
-                webpki::Error::UnknownIssuer
-            })
+            self.check_issuers(&holder, path, purpose, now)
+                .map_err(|why| {
+                    bad_issuer.set(Some(why));
+                    webpki::Error::UnknownIssuer
+                })
         };
         let verified = parsed.verify_for_usage(
             &Vec::from_iter(wrapped.iter().map(|it| it as _)),
@@ -127,54 +140,46 @@ impl Trust {
                 webpki::Error::UnknownIssuer
                 | webpki::Error::UnsupportedSignatureAlgorithmContext(_)
                 | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
-            ) if self.certificates.contains(issued) && !self.is_listed(&parsed) => Ok(()),
+            ) if self.certificates.contains(issued) => Ok(()),
             Err(error) => Err(bad_issuer
                 .take()
                 .map_or_else(|| webpki_error(error), Into::into)),
         }
     }
 
-    /// Returns whether any revocation list has the serial number, whoever issued it.
-    fn is_listed(&self, leaf: &EndEntityCert<'_>) -> bool {
+    /// As in etcd, a listed serial number is revoked regardless of which CA issued it.
+    fn check_revocation(&self, certificate: &X509Certificate<'_>) -> Result<(), Error> {
         let mut lists = self.revoked.iter();
-        lists.any(|list| !matches!(list.find_serial(leaf.serial()), Ok(None)))
+        if lists.any(|list| !matches!(list.find_serial(certificate.raw_serial()), Ok(None))) {
+            return Err(CertificateError::Revoked.into());
+        }
+        Ok(())
     }
 
-    fn check_issuers(&self, path: &VerifiedPath<'_>, now: UnixTime) -> Result<(), Unusable> {
-        for intermediate in path.intermediate_certificates() {
-            check_issuer(&intermediate.der(), now)?;
+    fn check_issuers(
+        &self,
+        holder: &X509Certificate<'_>,
+        path: &VerifiedPath<'_>,
+        purpose: Purpose,
+        now: UnixTime,
+    ) -> Result<(), Unusable> {
+        let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let intermediates = Vec::from_iter(path.intermediate_certificates().map(|ca| ca.der()));
+        let mut chain = vec![holder.clone()];
+        for der in &intermediates {
+            let ca = rules::parse(der)?;
+            rules::check_issuer(&ca, &chain, purpose, now_s)?;
+            chain.push(ca);
         }
+        rules::check_policies(&chain)?;
         // A renewed CA has the name and the key of the old one, and both may be in the file.
         let is_anchor = |it: &TrustAnchor<'_>| it == path.anchor();
         let roots = self.certificates.iter().zip(&self.roots.roots);
         let roots = roots.filter(|(_, anchor)| is_anchor(anchor));
-        let verdicts = roots.map(|(root, _)| check_issuer(root, now));
+        let verdicts = roots
+            .map(|(root, _)| rules::check_issuer(&rules::parse(root)?, &chain, purpose, now_s));
         verdicts.reduce(Result::or).unwrap_or(Ok(()))
     }
-}
-
-fn check_issuer(der: &[u8], now: UnixTime) -> Result<(), Unusable> {
-    let unreadable = || Unusable("the certificate of its CA is malformed; issue it again".into());
-    let (_, ca) = X509Certificate::from_der(der).map_err(|_| unreadable())?;
-    let (name, validity) = (ca.subject(), ca.validity());
-    let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if !(validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&now_s) {
-        let [from, to] = [validity.not_before, validity.not_after]
-            .map(|time| super::certificate::utc(time.timestamp()));
-        return Err(Unusable(format!(
-            "the certificate of its CA ({name}) is valid only from {from} to {to}; renew the CA, or \
-             check the clock"
-        )));
-    }
-    let usage = ca.key_usage().map_err(|_| unreadable())?;
-    let is_ca = ca.is_ca() || ca.version() == X509Version::V1;
-    if !is_ca || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
-        return Err(Unusable(format!(
-            "its issuer ({name}) is not allowed to sign certificates; create the CA with `-addext \
-             basicConstraints=CA:TRUE -addext keyUsage=keyCertSign,cRLSign`"
-        )));
-    }
-    Ok(())
 }
 
 /// Verifies the signature of a TLS 1.2 handshake.
@@ -238,15 +243,15 @@ impl ServerCertVerifier for Trust {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(issued, intermediates, KeyUsage::server_auth(), now)?;
-        let leaf = Leaf::new(issued);
-        let parsed = EndEntityCert::try_from(&leaf.der).map_err(webpki_error)?;
-        parsed.verify_is_valid_for_subject_name(name).map_err(|_| {
-            CertificateError::NotValidForNameContext {
+        self.verify(issued, intermediates, Purpose::Server, now)?;
+        // webpki would reject a wildcard with one label after the star, which Go accepts.
+        let leaf = Certificate::parse(issued).map_err(Unusable)?;
+        if !leaf.covers(&name.to_str()) {
+            return Err(Error::from(CertificateError::NotValidForNameContext {
                 expected: name.to_owned(),
-                presented: Vec::from_iter(Certificate::parse(issued).map(|it| it.names())),
-            }
-        })?;
+                presented: vec![leaf.names()],
+            }));
+        }
         Ok(ServerCertVerified::assertion())
     }
 

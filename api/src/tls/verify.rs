@@ -13,34 +13,49 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Would be accepted from a callee that was dialled as `host`, at `now_s` (s since 1970).
+impl Trust {
+    /// Checks the chain of a server that is dialed as `host`, at `now_s` (seconds since 1970).
+    pub fn accepts_server(
+        &self,
+        chain: &[CertificateDer<'_>],
+        host: &str,
+        now_s: i64,
+    ) -> Result<(), HandshakeFailure> {
+        let (leaf, rest) = split(chain)?;
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| unusable(&error))?;
+        let verified = self.verify_server_cert(leaf, rest, &name, &[], moment(now_s));
+        verified.map(drop).map_err(|error| explain(&error))
+    }
+
+    /// Checks the chain of a client at `now_s` (seconds since 1970).
+    pub fn accepts_client(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now_s: i64,
+    ) -> Result<(), HandshakeFailure> {
+        let (leaf, rest) = split(chain)?;
+        let verified = self.verify_client(leaf, rest, moment(now_s));
+        verified.map_err(|error| explain(&error))
+    }
+}
+
+/// Like [`Trust::accepts_server`], but cannot check the validity and the limits of the CAs.
 pub fn accepts_callee(
     roots: &Arc<RootCertStore>,
     chain: &[CertificateDer<'_>],
     host: &str,
     now_s: i64,
 ) -> Result<(), HandshakeFailure> {
-    let (leaf, rest) = split(chain)?;
-    let verifier = Trust::of_roots(Arc::clone(roots));
-    let name = ServerName::try_from(host.to_owned()).map_err(|error| unusable(&error))?;
-    verifier
-        .verify_server_cert(leaf, rest, &name, &[], moment(now_s))
-        .map_err(|error| explain(&error))?;
-    Ok(())
+    Trust::of_roots(Arc::clone(roots)).accepts_server(chain, host, now_s)
 }
 
-/// Would be accepted from a caller, at `now_s` (s since 1970).
+/// Like [`Trust::accepts_client`], but cannot check the validity and the limits of the CAs.
 pub fn accepts_caller(
     roots: &Arc<RootCertStore>,
     chain: &[CertificateDer<'_>],
     now_s: i64,
 ) -> Result<(), HandshakeFailure> {
-    let (leaf, rest) = split(chain)?;
-    let verifier = Trust::of_roots(Arc::clone(roots));
-    verifier
-        .verify_client(leaf, rest, moment(now_s))
-        .map_err(|error| explain(&error))?;
-    Ok(())
+    Trust::of_roots(Arc::clone(roots)).accepts_client(chain, now_s)
 }
 
 fn split<'a, 'b>(

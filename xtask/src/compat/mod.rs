@@ -113,6 +113,9 @@ fn compare(
     if "auth-matrix".contains(filter) {
         commands += probes::auth([etcd, quorate], dir, BASE_PORT)?;
     }
+    if "certificates".contains(filter) {
+        commands += probes::certificates([etcd, quorate], dir, BASE_PORT)?;
+    }
     // Every flag by itself takes minutes, so those cases run only when they are named.
     if "startup".contains(filter) || filter == "startup-flags" {
         commands += startup::run(etcdctl, [etcd, quorate], dir, filter == "startup-flags")?;

@@ -47,6 +47,55 @@ pub fn auth(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     })
 }
 
+/// Compares who is admitted with each generated certificate chain, and as which user.
+///
+/// Quorate may deny a client that etcd admits only for a reason that the manual lists. The names of
+/// those chains contain `!`.
+pub fn certificates(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
+    eprintln!("compat: certificates");
+    std::fs::create_dir_all(dir)?;
+    chains(&["create", &dir.to_string_lossy()])?;
+    let [theirs, ours] = observe_both(servers, dir, port, |cluster, dir| {
+        let plain = cluster.endpoint(0);
+        let mut lines = vec![USERS[0].to_owned(), USERS[1].to_owned()];
+        for user in ["ada", "zoë"] {
+            lines.push(format!("user add {user} --no-password"));
+            lines.push(format!("role add {user}"));
+            lines.push(format!("role grant-permission {user} read {user}"));
+            lines.push(format!("user grant-role {user} {user}"));
+        }
+        for line in lines.iter().map(String::as_str).chain(["auth enable"]) {
+            let rejected = etcdctl(&format!("--endpoints={plain} {line}"))?;
+            ensure!(rejected.is_none(), "etcdctl {line}: {rejected:?}");
+        }
+        let secure = format!("127.0.0.1:{}", cluster.port(0) + 2);
+        let tls = format!(
+            "--listen-client-urls=http://{plain},https://{secure} --cert-file=DIR/server.crt \
+             --key-file=DIR/server.key --trusted-ca-file=DIR/trusted.crt --client-cert-auth \
+             --client-crl-file=DIR/revoked.crl"
+        );
+        restart(cluster, dir, &tls)?;
+        chains(&["connect", &dir.to_string_lossy(), &secure])
+    })?;
+    let mut wrong = 0;
+    for (theirs, ours) in theirs.iter().zip(&ours) {
+        if theirs != ours && !(ours.contains('!') && ours.ends_with(": denied")) {
+            println!("etcd:    {theirs}\nquorate: {ours}");
+            wrong += 1;
+        }
+    }
+    ensure!(
+        wrong == 0,
+        "{wrong} certificate chains have another result than on etcd"
+    );
+    for outcome in ["denied", "user root", "user ada", "user zoë"] {
+        let count = ours.iter().filter(|line| line.ends_with(outcome)).count();
+        println!("certificates: {outcome}: {count} chains");
+        ensure!(count > 0, "no chain has this result, so the setup is wrong");
+    }
+    Ok(ours.len())
+}
+
 /// Compares what becomes of cancelled calls and of 20,000 leases on one connection.
 pub fn go_client(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> {
     eprintln!("compat: etcd's Go client");
@@ -60,16 +109,25 @@ pub fn go_client(servers: [&Server; 2], dir: &Path, port: u16) -> Result<usize> 
 
 /// Returns how many lines were compared.
 fn compare(servers: [&Server; 2], dir: &Path, port: u16, observe: Observe) -> Result<usize> {
+    let [theirs, ours] = observe_both(servers, dir, port, observe)?;
+    let (etcd, quorate) = (theirs.join("\n"), ours.join("\n"));
+    ensure!(theirs == ours, "--- etcd\n{etcd}\n--- quorate\n{quorate}");
+    Ok(ours.len())
+}
+
+fn observe_both(
+    servers: [&Server; 2],
+    dir: &Path,
+    port: u16,
+    observe: Observe,
+) -> Result<[Vec<String>; 2]> {
     let [theirs, ours] = servers.map(|server| {
         observe(
             &mut Cluster::start(server, &dir.join(server.name), port)?,
             dir,
         )
     });
-    let (theirs, ours) = (theirs?, ours?);
-    let (etcd, quorate) = (theirs.join("\n"), ours.join("\n"));
-    ensure!(theirs == ours, "--- etcd\n{etcd}\n--- quorate\n{quorate}");
-    Ok(ours.len())
+    Ok([theirs?, ours?])
 }
 
 /// Reads and writes with each certificate, with and without a password.
@@ -129,5 +187,10 @@ fn etcdctl(line: &str) -> Result<Option<&'static str>> {
 
 fn probe(name: &str, argument: &str) -> Result<Vec<String>> {
     let printed = shell::output(&etcd::probe()?.to_string_lossy(), &[name, argument])?;
+    Ok(printed.lines().map(str::to_owned).collect())
+}
+
+fn chains(args: &[&str]) -> Result<Vec<String>> {
+    let printed = shell::output(&etcd::chains()?.to_string_lossy(), args)?;
     Ok(printed.lines().map(str::to_owned).collect())
 }

@@ -105,6 +105,11 @@ pub fn probe() -> Result<PathBuf> {
     client("etcd-probe", include_str!("probe.go"))
 }
 
+/// Builds the client that `chains.go` describes if it is missing, and returns its path.
+pub fn chains() -> Result<PathBuf> {
+    client("etcd-chains", include_str!("chains.go"))
+}
+
 /// Builds one of our etcd clients from its source if it is missing, and returns its path.
 fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     let program = Program {

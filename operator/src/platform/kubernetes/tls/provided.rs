@@ -4,10 +4,9 @@
 //!
 //! Must not know: clients, the planner.
 
-use std::sync::Arc;
-
-use quorate_api::tls::verify::{accepts_callee, accepts_caller};
-use quorate_api::tls::{Certificate, HandshakeFailure, Reason, bundle_hash, files, provider};
+use quorate_api::tls::{
+    Certificate, HandshakeFailure, Reason, Trust, bundle_hash, files, provider,
+};
 
 use super::store::{Delivered, entry};
 use super::{BUNDLE, KEY, LEAF};
@@ -91,12 +90,12 @@ fn read(delivered: &Delivered, of: Use, (names, spec): (&Names, &TlsSpec), now_s
         .iter()
         .filter_map(|der| Certificate::parse(der).ok());
     found.authority_not_after_s = ends.map(|ca| ca.not_after_s).min().unwrap_or(0);
-    let roots = files::roots(BUNDLE, &authorities).map_err(|e| unusable(e.to_string()))?;
-    let roots = Arc::new(roots);
+    let trust = Trust::new(BUNDLE, authorities).map_err(|e| unusable(e.to_string()))?;
     let host = host(names, of);
     let checked = match of {
-        Use::Peer => accepts_callee(&roots, &chain, &host, now_s)
-            .and_then(|()| accepts_caller(&roots, &chain, now_s)),
+        Use::Peer => trust
+            .accepts_server(&chain, &host, now_s)
+            .and_then(|()| trust.accepts_client(&chain, now_s)),
         // The bundle is of the clients, who may have another authority than the server.
         Use::Client => in_time(&found, now_s).and_then(|()| named(&leaf, &host)),
     };
