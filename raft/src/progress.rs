@@ -18,6 +18,9 @@ pub(crate) struct Progress {
     /// Next entry to send; always above `matched`.
     pub next: LogIndex,
     pub flow: Flow,
+    /// While probing, the lowest acknowledged index that answers the probe. A lower one answers an
+    /// earlier append, and the refusals of that append's successors may still be on their way.
+    probe_answer: LogIndex,
     /// Appends in flight, while replicating: last index and payload bytes of each.
     window: VecDeque<(LogIndex, usize)>,
     window_bytes: usize,
@@ -68,6 +71,7 @@ impl Progress {
             matched: LogIndex(0),
             next,
             flow: Flow::Probe { waiting: false },
+            probe_answer: LogIndex(0),
             window: VecDeque::new(),
             window_bytes: 0,
             commit_sent: LogIndex(0),
@@ -140,7 +144,10 @@ impl Progress {
 
     pub fn sent(&mut self, last: LogIndex, bytes: usize) {
         match &mut self.flow {
-            Flow::Probe { waiting } => *waiting = true,
+            Flow::Probe { waiting } => {
+                *waiting = true;
+                self.probe_answer = last.min(self.next);
+            }
             Flow::Replicate => {
                 assert!(
                     last >= self.next,
@@ -162,7 +169,7 @@ impl Progress {
         self.matched = self.matched.max(last);
         self.next = self.next.max(self.matched.next());
         match self.flow {
-            Flow::Probe { .. } if last >= self.matched => self.replicate(),
+            Flow::Probe { .. } if last >= self.matched.max(self.probe_answer) => self.replicate(),
             // Any snapshot that closes the gap will do, not only the one we sent (B9).
             Flow::Snapshot if self.matched >= first_kept => self.replicate(),
             Flow::Probe { .. } | Flow::Snapshot => {}
@@ -220,6 +227,7 @@ impl Progress {
     pub fn probe(&mut self, next: LogIndex, waiting: bool) {
         self.next = next;
         self.flow = Flow::Probe { waiting };
+        self.probe_answer = next.previous();
         self.clear_window();
     }
 

@@ -4,7 +4,9 @@
 //! before its disk completes a write.
 
 use crate::cluster::Cluster;
-use quorate_raft::{Config, LogIndex, MemberId, Membership, Message, Repair, SnapshotMeta};
+use quorate_raft::{
+    Config, Envelope, LogIndex, MemberId, Membership, Message, Repair, SnapshotMeta,
+};
 
 const LEADER: MemberId = MemberId(1);
 const AWAY: MemberId = MemberId(3);
@@ -61,13 +63,17 @@ impl Run {
             let Some(next) = waiting.position(|envelope| there || envelope.to != AWAY) else {
                 return;
             };
-            let envelope = self.cluster.network.remove(next).unwrap();
-            if let (AWAY, Message::Append { entries, .. }) = (envelope.to, &envelope.message) {
-                let bytes = entries.iter().map(quorate_raft::Entry::payload_bytes);
-                self.sent_bytes += bytes.sum::<usize>();
-            }
-            self.cluster.deliver(envelope);
+            self.deliver(next);
         }
+    }
+
+    fn deliver(&mut self, position: usize) {
+        let envelope = self.cluster.network.remove(position).unwrap();
+        if let (AWAY, Message::Append { entries, .. }) = (envelope.to, &envelope.message) {
+            let bytes = entries.iter().map(quorate_raft::Entry::payload_bytes);
+            self.sent_bytes += bytes.sum::<usize>();
+        }
+        self.cluster.deliver(envelope);
     }
 
     /// Reads on the leader, one after the other: each is a round of heartbeats.
@@ -124,5 +130,40 @@ fn a_member_under_repair_is_sent_about_what_it_lacks() {
     run.cluster.start_damaged(AWAY, LogIndex(2), Repair::Log);
     run.sent_bytes = 0;
     run.read(150, false);
+    run.catch_up();
+}
+
+/// A suspended member finds appends in its socket buffer, and the ones after them are lost with the
+/// connection. It acknowledges the former as its disk completes them, and refuses later ones.
+#[test]
+fn late_acknowledgements_between_refusals_do_not_repeat_the_window() {
+    const BUFFERED: usize = 8;
+    let mut run = Run::new();
+    run.cluster.member_mut(AWAY).disk_held = true;
+    let write_singly = |run: &mut Run, there| {
+        for _ in 0..BUFFERED {
+            run.cluster.propose(LEADER, &["x"]).unwrap();
+            run.settle(there);
+        }
+    };
+    write_singly(&mut run, true);
+    run.cluster.cut.insert((LEADER, AWAY));
+    run.cluster.propose(LEADER, &LACKING).unwrap();
+    run.settle(true);
+    run.cluster.cut.clear();
+    run.sent_bytes = 0;
+    write_singly(&mut run, false);
+    for _ in 0..BUFFERED {
+        let is_append = |envelope: &Envelope| matches!(envelope.message, Message::Append { .. });
+        while let Some(envelope) = run.cluster.network.front() {
+            let is_refused = is_append(envelope);
+            run.deliver(0);
+            if is_refused {
+                break;
+            }
+        }
+        run.cluster.complete(AWAY, 0);
+        run.settle(false);
+    }
     run.catch_up();
 }
