@@ -324,7 +324,7 @@ fn prepared(stream: TcpStream) -> io::Result<std::net::TcpStream> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
-    socket.set_tcp_user_timeout(Some(TAKES_NOTHING_TIMEOUT))?;
+    quorate_base::env::real::set_user_timeout(&socket, TAKES_NOTHING_TIMEOUT)?;
     stream.into_std()
 }
 

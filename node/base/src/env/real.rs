@@ -1,15 +1,17 @@
 //! The production I/O: the operating system's clock, files, sockets, random source and limits.
 //!
-//! A member makes these system calls only here. The code assumes Linux semantics: `fdatasync` makes
-//! a file's length durable, syncing a directory makes its entries durable, and a file lock is
+//! A member makes these system calls only here. The code assumes that syncing a file's data makes
+//! its length durable, that syncing a directory makes its entries durable, and that a file lock is
 //! released when its process exits.
 
 mod network;
+mod platform;
 
 pub use network::RealNetwork;
+pub use platform::set_user_timeout;
 
 use super::{Clock, Disk, File, OpenMode, Rng, Space};
-use rustix::fs::{Advice, FallocateFlags, FlockOperation};
+use rustix::fs::FlockOperation;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Read};
@@ -111,16 +113,18 @@ impl Rng for SystemRng {
 /// service managers give fewer for the sake of old programs, and expect others to ask.
 pub fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
+    // macOS reports no maximum, but can reject more than its OPEN_MAX.
+    let candidates = [
+        limit.maximum,
+        limit.current.map(|current| current.max(10_240)),
+    ];
+    let is_accepted = |current: &Option<u64>| {
+        let (current, maximum) = (*current, limit.maximum);
+        setrlimit(Resource::Nofile, Rlimit { current, maximum }).is_ok()
     };
-    // Where that is refused, fewer clients are served.
-    let in_force = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
-        Err(_) => limit.current,
-    };
-    in_force.unwrap_or(u64::MAX)
+    // If both are rejected, fewer clients are served.
+    let accepted = candidates.into_iter().find(is_accepted);
+    accepted.unwrap_or(limit.current).unwrap_or(u64::MAX)
 }
 
 /// A [`Disk`] backed by a directory in the operating system's file system.
@@ -304,7 +308,7 @@ impl File for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        Ok(rustix::fs::fdatasync(&self.file)?)
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -318,10 +322,7 @@ impl File for RealFile {
         }
         // Reserve first: running out of space must show before anything is written. The file keeps
         // its length until then, so that a refusal leaves it as it was.
-        match rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, have, len - have) {
-            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => {}
-            Err(errno) => return Err(errno.into()),
-        }
+        platform::reserve(&self.file, have, len - have)?;
         // Then write real zeros: on reserved but unwritten blocks every later fdatasync would have
         // to change metadata too.
         let zeros = vec![0; ZEROS_BYTES];
@@ -345,11 +346,7 @@ impl File for RealFile {
     }
 
     fn drop_cache(&self, offset: u64, len: u64) -> io::Result<()> {
-        let len = std::num::NonZeroU64::new(len);
-        match rustix::fs::fadvise(&self.file, offset, len, Advice::DontNeed) {
-            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(()),
-            Err(errno) => Err(errno.into()),
-        }
+        platform::drop_cache(&self.file, offset, len)
     }
 
     fn try_lock(&self) -> io::Result<bool> {
@@ -363,13 +360,12 @@ impl File for RealFile {
 
 /// Tells systemd that this process is ready, if it has asked for that (`Type=notify`).
 pub fn notify_supervisor() -> io::Result<()> {
-    use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     let Ok(name) = std::env::var("NOTIFY_SOCKET") else {
         return Ok(());
     };
     let address = match name.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => platform::abstract_address(name)?,
         None => SocketAddr::from_pathname(name)?,
     };
     UnixDatagram::unbound()?

@@ -157,7 +157,7 @@ impl Keeper {
         let failures = self.life.as_ref().and_then(|life| life.ended.as_ref());
         let failures_before = failures.map_or(0, |end| end.failures);
         let mut child = self.spawn(program)?;
-        let process = Process::of_child(&child)
+        let process = Process::of_child(&mut child)
             .inspect_err(|_| {
                 // Nobody could watch it.
                 let _ = child.kill();

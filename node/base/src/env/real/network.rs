@@ -1,8 +1,6 @@
 //! The production network, which uses the operating system's TCP sockets.
 
 use crate::env::{Listener, Network, Socket};
-use rustix::io::Errno;
-use rustix::net::SendFlags;
 use std::io::{self, Read, Write};
 use std::net::{
     IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs,
@@ -94,11 +92,7 @@ impl Socket for TcpStream {
     }
 
     fn write_now(&self, bytes: &[u8]) -> io::Result<usize> {
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        match rustix::net::send(self, bytes, flags) {
-            Err(Errno::AGAIN | Errno::INTR) => Ok(0),
-            other => Ok(other?),
-        }
+        super::platform::send_now(self, bytes)
     }
 
     fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
@@ -115,9 +109,7 @@ impl Socket for TcpStream {
             .with_time(silence)
             .with_interval(silence / 4);
         socket.set_tcp_keepalive(&keepalive)?;
-        #[cfg(target_os = "linux")]
-        socket.set_tcp_user_timeout(Some(silence))?;
-        Ok(())
+        super::set_user_timeout(&socket, silence)
     }
 
     fn shutdown(&self, how: Shutdown) {

@@ -1,16 +1,22 @@
 //! Identifies processes by more than their PID, because PIDs are reused.
 //!
-//! Assumes Linux's `/proc`.
-//!
 //! Must not know: slots, members, what the processes do.
 
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
+
+#[cfg(target_os = "linux")]
+use linux as table;
+#[cfg(not(target_os = "linux"))]
+use portable as table;
+
 use std::ffi::OsStr;
-use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
 use std::process::Child;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, Signal};
 use serde::{Deserialize, Serialize};
 
 /// One process for all time: its number, when it began, and in which boot of the machine.
@@ -18,7 +24,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Process {
     pub pid: u32,
-    /// Clock ticks between the boot and its start.
+    /// Its start time: clock ticks since the boot on Linux, and seconds since 1970 elsewhere.
     pub start_ticks: u64,
     pub boot_id: String,
 }
@@ -26,27 +32,24 @@ pub(super) struct Process {
 impl Process {
     /// The process that has this number now; `None` when there is none or it has ended already.
     pub fn of_pid(pid: u32) -> Option<Process> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let (start_ticks, ended) = start_and_end(&stat)?;
-        (!ended).then(|| Process {
+        table::start_time(pid).map(|start_ticks| Process {
             pid,
             start_ticks,
-            boot_id: boot_id(),
+            boot_id: table::boot_id(),
         })
     }
 
-    /// A child of ours that was not collected yet: its number is its own, even if it has ended.
-    pub fn of_child(child: &Child) -> io::Result<Process> {
-        let pid = child.id();
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (start_ticks, _) = start_and_end(&stat).ok_or_else(|| {
-            io::Error::other(format!("/proc/{pid}/stat has an unexpected format"))
-        })?;
-        Ok(Process {
-            pid,
-            start_ticks,
-            boot_id: boot_id(),
-        })
+    /// Identifies a child. If it has already exited, the result never runs.
+    pub fn of_child(child: &mut Child) -> io::Result<Process> {
+        match Process::of_pid(child.id()) {
+            Some(process) => Ok(process),
+            None if child.try_wait()?.is_some() => Ok(Process {
+                pid: child.id(),
+                start_ticks: 0,
+                boot_id: table::boot_id(),
+            }),
+            None => Err(io::Error::other("it is missing from the process table")),
+        }
     }
 
     /// Whether it still runs. A process that waits to be collected by its parent does not.
@@ -60,16 +63,7 @@ impl Process {
         let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
             return Ok(());
         };
-        // The descriptor is opened first and checked after: from here on it means one process.
-        let handle = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(handle) => handle,
-            Err(rustix::io::Errno::SRCH) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        if !self.runs() {
-            return Ok(());
-        }
-        match pidfd_send_signal(&handle, signal) {
+        match table::signal(pid, signal, || self.runs()) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -78,41 +72,18 @@ impl Process {
     /// The running process, other than ourselves, that has these words in a row on its command
     /// line.
     pub fn with_arguments(words: &[&OsStr]) -> Option<Process> {
-        let entries = fs::read_dir("/proc").ok()?;
-        entries
-            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok())
-            .filter(|pid| *pid != std::process::id() && has_arguments(*pid, words))
-            .find_map(Process::of_pid)
+        let mut lines = table::command_lines();
+        lines.retain(|(pid, line)| {
+            *pid != std::process::id() && line.windows(words.len()).any(|part| part == words)
+        });
+        lines.into_iter().find_map(|(pid, _)| Process::of_pid(pid))
     }
-}
-
-fn has_arguments(pid: u32, words: &[&OsStr]) -> bool {
-    let Ok(line) = fs::read(format!("/proc/{pid}/cmdline")) else {
-        return false;
-    };
-    let line: Vec<&[u8]> = line.split(|byte| *byte == 0).collect();
-    let wanted: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    line.windows(wanted.len()).any(|part| part == wanted)
-}
-
-/// The start time in a `/proc/PID/stat` line, and whether the process has ended.
-fn start_and_end(stat: &str) -> Option<(u64, bool)> {
-    // The name stands in parentheses and may hold blanks and parentheses itself.
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace();
-    let ended = matches!(fields.next()?, "Z" | "X" | "x");
-    // Field 22 of the line; the state is field 3.
-    Some((fields.nth(18)?.parse().ok()?, ended))
-}
-
-fn boot_id() -> String {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    id.trim().to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::ffi::OsString;
     use std::os::unix::process::ExitStatusExt as _;
     use std::process::{Command, Stdio};
 
@@ -138,16 +109,32 @@ mod tests {
         )
     }
 
+    /// Waits until the child has replaced the command line of the test with its own.
+    fn wait_for_argument(guard: &Guard, word: &str) {
+        let is_started = |(pid, line): &(u32, Vec<OsString>)| {
+            *pid == guard.0.id() && line.iter().any(|argument| argument == word)
+        };
+        while !table::command_lines().iter().any(is_started) {
+            std::thread::yield_now();
+        }
+    }
+
     #[test]
-    fn process_name_with_spaces_and_parentheses_is_parsed() {
-        let fields = "S 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 0";
-        assert_eq!(
-            start_and_end(&format!("7 (a) b) {fields}")),
-            Some((4711, false))
-        );
-        let ended = fields.replacen('S', "Z", 1);
-        assert_eq!(start_and_end(&format!("7 (a) {ended}")), Some((4711, true)));
-        assert_eq!(start_and_end("7 (a) S 1"), None);
+    fn portable_table_follows_a_process_until_it_exits() {
+        let mut guard = cat("two words");
+        wait_for_argument(&guard, "two words");
+        let (id, pid) = (guard.0.id(), Pid::from_child(&guard.0));
+        let line = ["cat", "-", "two words"].map(OsString::from).to_vec();
+        assert!(portable::command_lines().contains(&(id, line)));
+        assert_eq!(portable::boot_id(), "");
+        assert!(portable::start_time(id).is_some_and(|start| start > 0));
+        portable::signal(pid, Signal::TERM, || false).unwrap();
+        portable::signal(pid, Signal::KILL, || true).unwrap();
+        // The child is not collected yet, so this loop ends only if a zombie counts as exited.
+        while portable::start_time(id).is_some() {
+            std::thread::yield_now();
+        }
+        assert_eq!(guard.0.wait().unwrap().signal(), Some(9));
     }
 
     #[test]
@@ -174,14 +161,7 @@ mod tests {
         };
         assert_eq!(find(["-", &word]), None);
         let guard = cat(&word);
-        // The command line is that of the test itself until the program is replaced.
-        while fs::read(format!("/proc/{}/cmdline", guard.0.id()))
-            .unwrap()
-            .len()
-            < 10
-        {
-            std::thread::yield_now();
-        }
+        wait_for_argument(&guard, &word);
         assert_eq!(find(["-", &word]), Some(guard.0.id()));
         assert_eq!(find(["--data-dir", &word]), None);
         assert_eq!(find(["-", &word[..word.len() - 1]]), None);

@@ -1,0 +1,91 @@
+//! The system calls that differ between Linux and macOS.
+//!
+//! Each is an optimization or serves systemd, so a member is correct without it. Syncing needs no
+//! code here: the standard library uses `fdatasync` on Linux and `F_FULLFSYNC` on macOS.
+
+#[cfg(target_os = "linux")]
+pub use linux::*;
+#[cfg(not(target_os = "linux"))]
+pub use other::*;
+
+#[cfg(target_os = "linux")]
+mod linux {
+    use rustix::fs::{Advice, FallocateFlags};
+    use rustix::io::Errno;
+    use rustix::net::SendFlags;
+    use std::fs::File;
+    use std::io;
+    use std::net::TcpStream;
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::SocketAddr;
+    use std::time::Duration;
+
+    /// Reserves disk space for a range without changing the length of the file.
+    pub fn reserve(file: &File, offset: u64, len: u64) -> io::Result<()> {
+        match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, offset, len) {
+            Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    /// Evicts the clean pages of a range from the page cache.
+    pub fn drop_cache(file: &File, offset: u64, len: u64) -> io::Result<()> {
+        let len = std::num::NonZeroU64::new(len);
+        match rustix::fs::fadvise(file, offset, len, Advice::DontNeed) {
+            Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    /// Sends as many bytes as a blocking socket accepts without waiting.
+    pub fn send_now(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+        match rustix::net::send(stream, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
+            Err(Errno::AGAIN | Errno::INTR) => Ok(0),
+            other => Ok(other?),
+        }
+    }
+
+    /// Closes the connection when sent data stays unacknowledged for `timeout`.
+    pub fn set_user_timeout(socket: &socket2::Socket, timeout: Duration) -> io::Result<()> {
+        socket.set_tcp_user_timeout(Some(timeout))
+    }
+
+    /// Returns the address of a Unix socket in the abstract namespace.
+    pub fn abstract_address(name: &str) -> io::Result<SocketAddr> {
+        SocketAddr::from_abstract_name(name)
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod other {
+    use std::fs::File;
+    use std::io;
+    use std::net::TcpStream;
+    use std::os::unix::net::SocketAddr;
+    use std::time::Duration;
+
+    /// A full disk is detected when the range is written instead.
+    pub fn reserve(_: &File, _: u64, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// macOS cannot evict the pages of one file, so verification may read cached data.
+    pub fn drop_cache(_: &File, _: u64, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// `MSG_DONTWAIT` is not reliable for sends on macOS, so the link's thread writes all bytes.
+    pub fn send_now(_: &TcpStream, _: &[u8]) -> io::Result<usize> {
+        Ok(0)
+    }
+
+    /// Keep-alive probes and write timeouts still close a dead connection.
+    pub fn set_user_timeout(_: &socket2::Socket, _: Duration) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Only Linux has the abstract namespace.
+    pub fn abstract_address(_: &str) -> io::Result<SocketAddr> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
