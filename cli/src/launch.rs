@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 pub use quorate_node::flags::CalledAs;
-use quorate_node::flags::{self, LogConfig, Request};
-use quorate_node::{NodeConfig, logging};
+use quorate_node::flags::{self, LogConfig};
+use quorate_node::{NodeOptions, logging};
 
 use crate::commands::wal::{WalArgs, WalCommand};
 use crate::failure::Failure;
@@ -37,12 +38,12 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
     let env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    match flags::parse(called_as, &args, &env) {
-        Ok(Request::Print(text)) => {
+    match flags::parse_options(called_as, &args, &env) {
+        Ok(ControlFlow::Break(text)) => {
             print!("{text}");
             Ok(ExitCode::SUCCESS)
         }
-        Ok(Request::Run(config, log)) => run(*config, &log),
+        Ok(ControlFlow::Continue((options, log))) => run(options, &log),
         Err(error) => {
             eprintln!("quorate node: {}", printable(&error.to_string()));
             Ok(ExitCode::from(error.exit_code))
@@ -50,7 +51,7 @@ pub fn node(called_as: CalledAs, args: &[OsString]) -> Result<ExitCode, Failure>
     }
 }
 
-fn run(config: NodeConfig, log: &LogConfig) -> Result<ExitCode, Failure> {
+fn run(options: NodeOptions, log: &LogConfig) -> Result<ExitCode, Failure> {
     // Huge pages double a member's memory under load, and zeroing them costs as much as they save.
     // A sandbox may deny this call, which only costs that memory.
     #[cfg(target_os = "linux")]
@@ -63,7 +64,7 @@ fn run(config: NodeConfig, log: &LogConfig) -> Result<ExitCode, Failure> {
         .build();
     let runtime = runtime
         .map_err(|error| Failure::refused(format!("cannot start the async runtime: {error}")))?;
-    match runtime.block_on(quorate_node::run(config)) {
+    match runtime.block_on(quorate_node::run_with(options)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) if error.exit_code() == 4 => {
             Err(Failure::DataDirectory(format!("cannot run: {error}")))

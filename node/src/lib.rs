@@ -33,6 +33,7 @@ mod error;
 pub mod flags;
 mod jwt;
 pub mod logging;
+mod options;
 mod server;
 mod service;
 mod settings;
@@ -40,6 +41,7 @@ pub mod snapshot;
 
 pub use config::NodeConfig;
 pub use error::RunError;
+pub use options::NodeOptions;
 pub use quorate_member::config;
 
 use backup::Backups;
@@ -111,7 +113,16 @@ impl Node {
     ///
     /// # Errors
     /// [`RunError`]; then nothing runs.
-    pub fn start(mut config: NodeConfig) -> Result<Self, RunError> {
+    pub fn start(config: NodeConfig) -> Result<Self, RunError> {
+        Self::start_with(config.into())
+    }
+
+    /// Like [`Node::start`], with all settings.
+    ///
+    /// # Errors
+    /// The same as for [`Node::start`].
+    pub fn start_with(options: NodeOptions) -> Result<Self, RunError> {
+        let NodeOptions { mut config } = options;
         let descriptors = raise_descriptor_limit();
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
@@ -238,11 +249,19 @@ impl Drop for Node {
 /// # Errors
 /// [`RunError`], when it does not start, or has to stop by itself.
 pub async fn run(config: NodeConfig) -> Result<(), RunError> {
+    run_with(config.into()).await
+}
+
+/// Like [`run`], with all settings.
+///
+/// # Errors
+/// The same as for [`run`].
+pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(RunError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
     // Only through the admin service could its directory become that of another member.
-    let ends_when_removed = config.listen_admin.is_none();
-    let mut node = Node::start(config)?;
+    let ends_when_removed = options.config.listen_admin.is_none();
+    let mut node = Node::start_with(options)?;
     tracing::info!(
         clients = ?node.client_addrs(),
         peers = ?node.peer_addrs(),

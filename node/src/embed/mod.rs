@@ -34,7 +34,7 @@ pub use watcher::{Update, Watcher};
 
 use crate::config::{AutoCompaction, InitialMember, InitialState, NodeConfig, Start};
 use crate::service::{Call, Client, Terms};
-use crate::{Node, RunError};
+use crate::{Node, NodeOptions, RunError};
 use bytes::Bytes;
 use quorate_kv::{Caller, Compact, RangeRequest};
 use std::net::SocketAddr;
@@ -82,7 +82,15 @@ impl Store {
     /// # Errors
     /// Those of [`Node::start`].
     pub fn start(config: NodeConfig) -> Result<Self, RunError> {
-        let node = Node::start(config)?;
+        Self::start_with(config.into())
+    }
+
+    /// Like [`Store::start`], with all settings.
+    ///
+    /// # Errors
+    /// Those of [`Node::start`].
+    pub fn start_with(options: NodeOptions) -> Result<Self, RunError> {
+        let node = Node::start_with(options)?;
         Ok(Self {
             client: node.client(Caller::NODE),
             node,

@@ -42,8 +42,9 @@ mod tokens;
 mod tolerance;
 mod urls;
 
-use crate::config::NodeConfig;
+use crate::{NodeConfig, NodeOptions};
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 pub use build::initial_member;
 pub use error::UsageError;
@@ -124,12 +125,28 @@ pub fn parse(
     args: &[String],
     env: &BTreeMap<String, String>,
 ) -> Result<Request, UsageError> {
+    Ok(match parse_options(called_as, args, env)? {
+        // A setting that is added to the options must be reported here if it is dropped.
+        ControlFlow::Continue((NodeOptions { config }, log)) => Request::Run(Box::new(config), log),
+        ControlFlow::Break(text) => Request::Print(text),
+    })
+}
+
+/// Like [`parse`], with all settings. `Break` has the text of `--help` or `--version`.
+///
+/// # Errors
+/// [`UsageError`] with the text for the user and the exit code.
+pub fn parse_options(
+    called_as: CalledAs,
+    args: &[String],
+    env: &BTreeMap<String, String>,
+) -> Result<ControlFlow<String, (NodeOptions, LogConfig)>, UsageError> {
     let mut raw = read::arguments(args)?;
     if raw.help {
-        return Ok(Request::Print(help::text(called_as)));
+        return Ok(ControlFlow::Break(help::text(called_as)));
     }
     if raw.version {
-        return Ok(Request::Print(version(called_as)));
+        return Ok(ControlFlow::Break(version(called_as)));
     }
     let variable = env
         .get("ETCD_CONFIG_FILE")
@@ -158,7 +175,7 @@ pub fn parse(
         build::build(&raw)?
     };
     let log = observing::log(called_as, raw)?;
-    Ok(Request::Run(Box::new(config), log))
+    Ok(ControlFlow::Continue((config.into(), log)))
 }
 
 /// The text of `--version`; the first line has etcd's form, which tools parse.
