@@ -61,6 +61,7 @@ mod words;
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
@@ -206,6 +207,8 @@ fn dispatch(command: Command, common: Common) -> Result<ExitCode, Failure> {
 
 /// Runs a client verb: one thread is enough for one request at a time.
 fn block_on<T>(verb: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    // Boxed, so that the runtime is not compiled again for each command.
+    let verb: Pin<Box<dyn Future<Output = _>>> = Box::pin(verb);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -259,8 +259,9 @@ fn decode<T: DeserializeOwned>(
         )
     })?;
     let location = document.location;
-    serde_json::from_value(document.into_json())
-        .map_err(|error| ManifestError::at(file, location, "", error.to_string()))
+    // The same deserializer as for a stored object, so that it is compiled only once.
+    serde_path_to_error::deserialize(document.into_json())
+        .map_err(|error| ManifestError::at(file, location, "", error.into_inner().to_string()))
 }
 
 /// Returns the Secrets with these names in the cluster's namespace. An error quotes no value.

@@ -323,7 +323,7 @@ impl Kubernetes {
                 };
                 let mut body = wanted.body;
                 body["spec"]["replicas"] = json!(count);
-                let set = serde_json::from_value(body)
+                let set = super::decode(&body)
                     .map_err(|error| Error::Refused(format!("invalid StatefulSet: {error}")))?;
                 // Created and never applied: a set that somebody made meanwhile keeps its size.
                 let doing = format!("StatefulSet {name} cannot be created");

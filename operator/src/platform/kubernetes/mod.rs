@@ -52,6 +52,12 @@ pub use platform::*;
 
 use super::members;
 
+/// Decodes a large Kubernetes type through text, as the API client does. `from_value` would compile
+/// the deserializers of all its nested types a second time.
+fn decode<T: serde::de::DeserializeOwned>(value: &serde_json::Value) -> serde_json::Result<T> {
+    serde_json::from_str(&value.to_string())
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The world is not as the step assumed; the next pass reads it again.

@@ -26,7 +26,7 @@ pub(super) fn view(
             return Seen::Unknown(why.clone());
         }
     };
-    let set: Option<StatefulSet> = match set.clone().map(serde_json::from_value).transpose() {
+    let set: Option<StatefulSet> = match set.as_ref().map(super::decode).transpose() {
         Ok(set) => set,
         Err(error) => return Seen::Unknown(error.to_string()),
     };

@@ -41,8 +41,7 @@ impl Kubernetes {
         let mut specs: Vec<PodSpec> = pods.values().filter_map(|pod| pod.spec.clone()).collect();
         if let Some(set) = set {
             // Pods that are about to begin have the template that stands there now.
-            let template = set["spec"]["template"]["spec"].clone();
-            let Ok(spec) = serde_json::from_value(template) else {
+            let Ok(spec) = super::decode(&set["spec"]["template"]["spec"]) else {
                 return Vec::new();
             };
             specs.push(spec);

@@ -61,7 +61,7 @@ impl Kubernetes {
         let [_, cron_job] = &rendered;
         let cron_job = live.around.get(&cron_job.id);
         let cron_job = cron_job.filter(|it| is_ours(it, &live.names));
-        let seen = match cron_job.and_then(|it| serde_json::from_value(it.clone()).ok()) {
+        let seen = match cron_job.and_then(|it| super::decode(it).ok()) {
             Some(cron_job) => self.outcome(&live.names, cron_job).await,
             None if !is_wanted && differing.is_empty() => Verification::Off,
             None => Verification::Idle(VerificationStatus::default()),

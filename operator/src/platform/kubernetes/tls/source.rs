@@ -7,18 +7,16 @@
 //! Must not know: the planner.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PodSpec;
-use quorate_api::tls::verify::{accepts_callee, accepts_caller};
-use quorate_api::tls::{Reason, files};
+use quorate_api::tls::{Reason, Trust, files};
 use serde_json::Value;
 
-use super::super::Error;
 use super::super::names::Names;
 use super::super::platform::Kubernetes;
 use super::super::unused::Pods;
+use super::super::{Error, decode};
 use super::provided::{check, host};
 use super::store::{Delivered, Secrets, digest, entry};
 use super::{BUNDLE, LEAF, leaf_name, mode};
@@ -235,7 +233,7 @@ impl Kubernetes {
 
 /// How many pods the set is to have, and what those that it makes begin with.
 fn coming(set: Option<&Value>) -> (u32, Option<Source>) {
-    let set = set.and_then(|set| serde_json::from_value::<StatefulSet>(set.clone()).ok());
+    let set = set.and_then(|set| decode::<StatefulSet>(set).ok());
     let Some(set) = set.and_then(|set| set.spec) else {
         return (0, None);
     };
@@ -251,15 +249,15 @@ fn is_trusted(one: &Delivered, other: &Delivered, host: &str, now_s: i64) -> boo
         .authority()
         .1
         .and_then(|pem| files::certificates(BUNDLE, pem).ok());
-    let roots = trusted.and_then(|trusted| files::roots(BUNDLE, &trusted).ok());
+    let trust = trusted.and_then(|trusted| Trust::new(BUNDLE, trusted).ok());
     let shown = entry(other.secret.as_ref(), LEAF);
     let chain = shown.and_then(|pem| files::certificates(LEAF, pem).ok());
-    let (Some(roots), Some(chain)) = (roots, chain) else {
+    let (Some(trust), Some(chain)) = (trust, chain) else {
         return false;
     };
-    let roots = Arc::new(roots);
-    let accepted = accepts_callee(&roots, &chain, host, now_s)
-        .and_then(|()| accepts_caller(&roots, &chain, now_s));
+    let accepted = trust
+        .accepts_server(&chain, host, now_s)
+        .and_then(|()| trust.accepts_client(&chain, now_s));
     // An expired one is refused by everybody, whatever the others are given.
     accepted.map_or_else(|failure| failure.reason == Reason::Expired, |()| true)
 }
