@@ -42,9 +42,9 @@ struct Args {
     /// Number of seeds to run.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(..=100_000_000))]
     seeds: u32,
-    /// First seed to run.
-    #[arg(long, default_value_t = 1)]
-    start: u64,
+    /// First seed to run. The default is the first one that can have every workload.
+    #[arg(long)]
+    start: Option<u64>,
     /// Print every event of the seed.
     #[arg(long, requires = "seed", conflicts_with_all = BATCH)]
     trace: bool,
@@ -87,13 +87,17 @@ impl Args {
             .unwrap_or(cores)
     }
 
+    fn start<M: Mixture>(&self) -> u64 {
+        self.start.unwrap_or(M::FIRST_SEED)
+    }
+
     fn seeds<M: Mixture>(&self) -> Vec<u64> {
         let listed = M::FAILED_ONCE.lines().filter_map(|line| {
             let word = line.split_whitespace().next()?;
             word.parse::<u64>().ok()
         });
         let listed = listed.filter(|_| self.regression);
-        let fresh = (self.start..=u64::MAX).step_by(self.every.get());
+        let fresh = (self.start::<M>()..=u64::MAX).step_by(self.every.get());
         listed.chain(fresh.take(self.seeds as usize)).collect()
     }
 }
@@ -187,7 +191,7 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
         // A file that is of no use must not cost a whole run.
         add_to_file(&mut Marks::default(), path)?;
     }
-    println!("sim: the first new seed is {}", args.start);
+    println!("sim: the first new seed is {}", args.start::<M>());
     let (batch, seconds) = timed(|| batch(&args.seeds::<M>(), &M::draw, jobs));
     if let Some((options, violation)) = batch.failed.first() {
         report(options, &Simpler::default(), violation);
@@ -196,7 +200,7 @@ fn many<M: Mixture>(args: &Args) -> Result<bool, String> {
     println!(
         "sim: {seeds} seeds from {}, {} violations; {seconds:.1} s on {jobs} threads, {:.1} \
          seeds/s, {:.0} events/s",
-        args.start,
+        args.start::<M>(),
         batch.failed.len(),
         seeds as f64 / seconds,
         total.events() as f64 / seconds,

@@ -17,6 +17,8 @@ pub trait Mixture: Clone + fmt::Display + Send + Sync + 'static {
     type Summary: Total;
     /// What asks for this kind of history on the command line, with a space ahead.
     const FLAG: &'static str;
+    /// The default of `--start`. From this seed on, every workload can occur.
+    const FIRST_SEED: u64 = 1;
     /// Seeds that failed once, with what they found; all of them must pass for ever.
     const FAILED_ONCE: &'static str;
 

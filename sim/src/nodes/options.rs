@@ -219,6 +219,7 @@ impl Options {
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = " --nodes";
+    const FIRST_SEED: u64 = FIRST_MOVE_SEED;
     const FAILED_ONCE: &'static str = include_str!("../../seeds/nodes.txt");
 
     fn draw(seed: u64) -> Self {
