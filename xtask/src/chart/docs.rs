@@ -1,7 +1,7 @@
 //! The documents that people read when something is wrong name what exists: every reason of every
 //! condition, every file, every command of this repository.
 
-use crate::tidy::Finding;
+use crate::tidy::{Finding, without_tests};
 use anyhow::Result;
 use quorate_support::shell;
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ pub fn every_reason_is_explained() -> Result<Vec<Finding>> {
     let mut types = BTreeSet::new();
     for path in SOURCES {
         let text = shell::read(&shell::root().join(path))?;
-        let production = text.split("#[cfg(test)]").next().unwrap_or_default();
+        let production = without_tests(&text);
         types.extend(no_reasons(production));
         reasons.extend(quoted(production));
     }

@@ -2,6 +2,7 @@
 //! generated files, such as the CRD and the metric lists, equal to the code.
 
 use super::Entries;
+use crate::tidy::without_tests;
 use anyhow::Result;
 use quorate_support::shell;
 use serde_json::Value;
@@ -46,6 +47,14 @@ pub fn entries(tree: &Path) -> Result<Entries> {
     for path in files(tree, &["operator/src/status"], ".rs")? {
         entries.extend(conditions(&shell::read(&path)?));
     }
+    for (file, kind) in [
+        ("plan/decision.rs", ""),
+        ("keyspace/plan.rs", "KvKeyspace "),
+    ] {
+        // Earlier releases have no keyspaces.
+        let code = read(&format!("operator/src/{file}")).unwrap_or_default();
+        entries.extend(reason_names(&code).map(|name| format!("condition reason {kind}{name}")));
+    }
     for line in read("cli/src/failure.rs")?
         .lines()
         .filter(|line| line.contains("Failure::"))
@@ -57,11 +66,16 @@ pub fn entries(tree: &Path) -> Result<Entries> {
         entries.extend(code.map(|code| format!("exit code {code}")));
     }
     for path in files(tree, &["cli/src", "operator/src"], ".rs")? {
-        let text = shell::read(&path)?;
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        entries.extend(names(code));
+        entries.extend(names(without_tests(&shell::read(&path)?)));
     }
     Ok(entries)
+}
+
+/// Returns the names that `Reason::name` gives to the variants of its enum.
+fn reason_names(code: &str) -> impl Iterator<Item = &str> {
+    let arms = without_tests(code).lines().map(str::trim_start);
+    let arms = arms.filter(|line| line.starts_with("Reason::"));
+    arms.filter_map(|line| line.split_once(" => \"")?.1.strip_suffix("\","))
 }
 
 /// Returns the condition types that a file lists, and the reasons that follow a status in it.
@@ -238,6 +252,14 @@ mod tests {
             "proto p.A.E X = 0",
         ];
         assert_eq!(Vec::from_iter(proto(text)), expected);
+    }
+
+    #[test]
+    fn the_reasons_of_both_resources_are_entries() {
+        let entries = entries(&shell::root()).unwrap();
+        assert!(entries.contains("condition reason KvKeyspace PartitionLost"));
+        assert!(entries.contains("condition reason KvKeyspace WaitingForCA"));
+        assert!(entries.contains("condition reason StaleVolume"));
     }
 
     #[test]

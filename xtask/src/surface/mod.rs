@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long)]
     record: bool,
     /// Instead, list the entries of this released commit that the record lacks.
-    #[arg(long, value_name = "COMMIT", value_parser = releases::parse, conflicts_with = "record")]
+    #[arg(long, value_name = "VERSION", value_parser = releases::parse, conflicts_with = "record")]
     release: Option<Release>,
 }
 
@@ -57,7 +57,13 @@ pub fn run(options: &Options) -> Result<()> {
     require_subset(
         &recorded,
         &current,
-        "that were removed or changed their type. Restore them, or keep the old name as an alias",
+        "that were removed or changed. Restore them, or keep the old name as an alias. An \
+         exhaustive type cannot gain fields or variants: put a node's settings into NodeOptions",
+    )?;
+    require_subset(
+        &exhaustive_types(&current),
+        &recorded,
+        "for new types that could never be extended. Mark them #[non_exhaustive]",
     )?;
     if options.record {
         let lines: String = current.iter().map(|entry| format!("{entry}\n")).collect();
@@ -70,6 +76,12 @@ pub fn run(options: &Options) -> Result<()> {
     )?;
     println!("surface: {} entries are unchanged", current.len());
     Ok(())
+}
+
+fn exhaustive_types(entries: &Entries) -> Entries {
+    let marker = format!(": {} {{", rust::EXHAUSTIVE);
+    let found = entries.iter().filter(|entry| entry.contains(&marker));
+    found.cloned().collect()
 }
 
 fn without_rust(tree: &Path, program: &Path) -> Result<Entries> {

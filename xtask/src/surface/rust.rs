@@ -33,6 +33,8 @@ const IGNORED_TRAITS: [&str; 6] = [
     "UnsafeUnpin",
     "UnwindSafe",
 ];
+/// Starts the entry of a struct or an enum that cannot gain fields or variants.
+pub const EXHAUSTIVE: &str = "exhaustive";
 /// JSON output is unstable. Setting the variable for cargo itself would rebuild the dependencies.
 const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
 
@@ -179,6 +181,14 @@ impl<'a> Walk<'a> {
             _ if is_generated && is_named => self.add(path, kind),
             _ if is_generated => {}
             "struct" | "enum" | "variant" | "trait" => {
+                if is_named && let Some(members) = self.closed_members(name, item) {
+                    let label = if kind == "variant" {
+                        "exactly"
+                    } else {
+                        EXHAUSTIVE
+                    };
+                    self.add(path, &format!("{label} {{{members}}}"));
+                }
                 self.visit_type(name, (kind, inner), path, is_named)
             }
             "function" => {
@@ -198,6 +208,24 @@ impl<'a> Walk<'a> {
             }
             _ => self.add(path, kind),
         }
+    }
+
+    /// Lists the variants or fields of a type if a program can match or build it by naming all of
+    /// them. An addition then changes the entry, as it breaks such a program.
+    fn closed_members(&self, name: &'a str, item: &Value) -> Option<String> {
+        let (kind, inner) = variant(&item["inner"]);
+        let (_, shape) = variant(&inner["kind"]);
+        let ids = match kind {
+            "enum" => &inner["variants"],
+            _ if shape.is_array() => shape,
+            _ => &shape["fields"],
+        };
+        let is_open = kind == "trait"
+            || list(&item["attrs"]).any(|attribute| attribute == "non_exhaustive")
+            || shape["has_stripped_fields"] == true
+            || list(ids).any(Value::is_null);
+        let names = list(ids).filter_map(|id| self.item(&(name, id.to_string()))["name"].as_str());
+        (!is_open).then(|| Vec::from_iter(BTreeSet::from_iter(names)).join(", "))
     }
 
     fn visit_type(

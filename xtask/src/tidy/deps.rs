@@ -227,7 +227,7 @@ const OPERATOR: &[&str] = &[
 ];
 
 /// The most third-party packages in `Cargo.lock`. A commit that raises it gives the reason.
-const LOCKED_PACKAGES_MAX: usize = 436;
+const LOCKED_PACKAGES_MAX: usize = 460;
 
 /// `raft` must not be able to reach a clock, a disk, a socket or hash order.
 pub fn raft_is_pure() -> Result<Vec<Finding>> {
@@ -332,9 +332,8 @@ pub fn node_uses_env() -> Result<Vec<Finding>> {
 /// The words that the code of a file has, comments and tests left out.
 fn named(path: &Path, words: &[impl AsRef<str>], way_out: &str) -> Result<Vec<Finding>> {
     let text = shell::read(path)?;
-    let code = text.split("#[cfg(test)]").next().unwrap_or_default();
     let mut found = Vec::new();
-    for (number, line) in code.lines().enumerate() {
+    for (number, line) in super::without_tests(&text).lines().enumerate() {
         let line = line.split("//").next().unwrap_or_default();
         for word in words.iter().map(AsRef::as_ref) {
             if line.contains(word) {

@@ -10,6 +10,8 @@ mod scenarios;
 mod text;
 mod wording;
 
+pub use text::without_tests;
+
 use crate::{chart, planted};
 use anyhow::{Result, bail};
 

@@ -43,7 +43,7 @@ pub fn budgets_hold() -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     for path in sources()? {
         let text = shell::read(&path)?;
-        let production = &text[..tests_start(&text)];
+        let production = without_tests(&text);
         let lines = production.lines().count();
         let test = path.components().any(|part| part.as_os_str() == "tests");
         if lines > FILE_LINES_MAX && !test {
@@ -121,8 +121,13 @@ pub fn tests_are_honest() -> Result<Vec<Finding>> {
 }
 
 /// Where the tests inside a source file begin; its end when there are none.
-pub fn tests_start(text: &str) -> usize {
+fn tests_start(text: &str) -> usize {
     text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len())
+}
+
+/// Returns the part of a source file before its test module. Other test-only items remain.
+pub fn without_tests(text: &str) -> &str {
+    &text[..tests_start(text)]
 }
 
 /// A file under `tests/` that no `mod` line names is never compiled.
@@ -194,12 +199,7 @@ pub fn print_assertion_density() -> Result<()> {
         let (mut lines, mut assertions) = (0_usize, 0_usize);
         for path in shell::files(folder, ".rs")? {
             let text = shell::read(&path)?;
-            for line in text
-                .split("#[cfg(test)]")
-                .next()
-                .unwrap_or_default()
-                .lines()
-            {
+            for line in without_tests(&text).lines() {
                 let code = line.trim_start();
                 if code.is_empty() || code.starts_with("//") {
                     continue;
@@ -215,4 +215,16 @@ pub fn print_assertion_density() -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_early_test_item_hides_no_product_code() {
+        let product = "#[cfg(test)]\nmod tests;\n#[cfg(test)]\nfn helper() {}\nfn product() {}\n";
+        let file = format!("{product}#[cfg(test)]\nmod tests {{}}\n");
+        assert_eq!(without_tests(&file), product);
+    }
 }

@@ -4,7 +4,7 @@
 //! without a space, because that is a name and not a sentence.
 
 use super::Finding;
-use super::text::tests_start;
+use super::text::without_tests;
 use crate::literals;
 use anyhow::Result;
 use quorate_support::shell;
@@ -51,7 +51,7 @@ fn is_test(path: &Path) -> bool {
 fn check(name: &str, text: &str) -> Vec<Finding> {
     let passages = match name.ends_with(".md") {
         true => paragraphs(text),
-        false => sentences(&text[..tests_start(text)]),
+        false => sentences(without_tests(text)),
     };
     let mut found = Vec::new();
     for (start, passage) in passages {
