@@ -1,11 +1,12 @@
 //! A test terminal, and tests of the display that `quorate up` redraws in place.
 //!
-//! `script` from util-linux provides the pseudo-terminal. A small emulator turns the output into
-//! the contents of the screen.
+//! A small emulator turns the output of a pseudo-terminal into the contents of the screen.
 
 use std::io::{Read as _, Write as _};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
+
+use pty_process::blocking::Pty;
 
 use crate::process::harness::wait_for;
 use crate::up::{Up, members_of};
@@ -99,8 +100,8 @@ impl Screen {
 
 /// A program in a terminal of its own.
 pub struct Terminal {
-    script: Child,
-    keyboard: ChildStdin,
+    shell: Child,
+    pty: Arc<Pty>,
     written: Arc<Mutex<Vec<u8>>>,
     width: usize,
     height: usize,
@@ -109,38 +110,34 @@ pub struct Terminal {
 impl Terminal {
     /// Starts `command`, of which program, arguments and removed or set variables are kept.
     pub fn start(command: &Command, width: usize, height: usize) -> Terminal {
-        let words = std::iter::once(command.get_program()).chain(command.get_args());
-        let quoted = words.map(|word| format!(" '{}'", word.to_string_lossy()));
-        let line = quoted.collect::<String>();
-        let mut script = Command::new("script");
+        let (pty, pts) = pty_process::blocking::open().expect("a pseudo-terminal");
+        let mut shell = pty_process::blocking::Command::new("sh")
+            .arg("-c")
+            .arg(format!(
+                r#"stty rows {height} cols {width} -echo; exec "$0" "$@""#
+            ))
+            .arg(command.get_program())
+            .args(command.get_args());
         for (name, value) in command.get_envs() {
-            match value {
-                Some(value) => script.env(name, value),
-                None => script.env_remove(name),
+            shell = match value {
+                Some(value) => shell.env(name, value),
+                None => shell.env_remove(name),
             };
         }
-        let mut script = script
-            .args(["--quiet", "--flush", "--return", "--command"])
-            .arg(format!("stty rows {height} cols {width} -echo; exec{line}"))
-            .arg("/dev/null")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("`script` of util-linux is needed to give a program a terminal");
-        let keyboard = script.stdin.take().expect("stdin is piped");
-        let mut output = script.stdout.take().expect("stdout is piped");
+        let (shell, pty) = (shell.spawn(pts).expect("the shell starts"), Arc::new(pty));
+        let output = Arc::clone(&pty);
         let written = Arc::new(Mutex::new(Vec::new()));
         let keep = Arc::clone(&written);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
-            while let Ok(length @ 1..) = output.read(&mut buffer) {
+            while let Ok(length @ 1..) = (&*output).read(&mut buffer) {
                 let mut all = keep.lock().expect("nobody panics with it");
                 all.extend_from_slice(&buffer[..length]);
             }
         });
         Terminal {
-            script,
-            keyboard,
+            shell,
+            pty,
             written,
             width,
             height,
@@ -158,22 +155,26 @@ impl Terminal {
 
     /// Waits until the screen is as `is` says.
     pub fn wait_screen(&self, what: &str, is: impl Fn(&str) -> bool) -> String {
-        wait_for(what, || is(&self.screen()));
-        self.screen()
+        let mut screen = String::new();
+        wait_for(what, || {
+            screen = self.screen();
+            is(&screen)
+        });
+        screen
     }
 
     fn press(&mut self, key: u8) {
-        self.keyboard.write_all(&[key]).expect("a terminal");
-        self.keyboard.flush().expect("a terminal");
+        (&*self.pty).write_all(&[key]).expect("a terminal");
     }
 
     /// Waits for the program to end; its exit code.
     fn wait(&mut self) -> Option<i32> {
         let mut code = None;
         wait_for("the program to end", || {
-            let ended = self.script.try_wait().expect("it is our child");
+            let ended = self.shell.try_wait().expect("it is our child");
             code = ended.and_then(|status| status.code());
-            ended.is_some()
+            // The reading thread drops its reference after the last output.
+            ended.is_some() && Arc::strong_count(&self.pty) == 1
         });
         code
     }
@@ -184,9 +185,8 @@ impl Drop for Terminal {
         if std::thread::panicking() {
             eprintln!("the screen:\n{}", self.screen());
         }
-        // The terminal goes with it, and hangs up on the program.
-        let _ = self.script.kill();
-        let _ = self.script.wait();
+        let _ = self.shell.kill();
+        let _ = self.shell.wait();
     }
 }
 
@@ -201,7 +201,9 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     command.env_remove("NO_COLOR");
     let mut terminal = Terminal::start(&command, 120, 30);
     let screen = terminal.wait_screen("a ready cluster", |screen| {
-        screen.contains("ready 1/1") && screen.contains("now: nothing to do")
+        // The end of a longer table is erased by a separate write.
+        let is_complete = count(screen, "to Disabled.") == 1;
+        is_complete && screen.contains("ready 1/1") && screen.contains("now: nothing to do")
     });
     assert_eq!(count(&screen, "ORDINAL"), 1, "one table:\n{screen}");
     assert_eq!(count(&screen, "cluster demo in"), 1, "{screen}");
@@ -215,8 +217,7 @@ fn in_a_terminal_one_table_is_redrawn_in_place_and_in_colour() {
     assert_eq!(count(&broken, "ORDINAL"), 1, "{broken}");
     assert!(broken.contains("cluster.yaml:"), "{broken}");
     up.write(1);
-    let mended = terminal.wait_screen("no mistake", |screen| !screen.contains("problem:"));
-    assert_eq!(mended, screen, "the picture is as it was before");
+    terminal.wait_screen("the same screen as before", |later| later == screen);
 
     let written = terminal.written();
     for (colour, what) in [("32", "good"), ("31", "wrong"), ("1", "the name")] {

@@ -101,12 +101,7 @@ impl Up {
     /// Tells `up` to stop and waits for it; its exit code.
     pub(crate) fn interrupt(&mut self) -> Option<i32> {
         let mut child = self.running.take().expect("up runs");
-        let pid = child.id().to_string();
-        let sent = Command::new("kill")
-            .args(["-INT", &pid])
-            .status()
-            .expect("kill runs");
-        assert!(sent.success());
+        quorate_support::shell::signal(child.id(), "INT").expect("up runs");
         child.wait().expect("up can be waited for").code()
     }
 
@@ -143,9 +138,7 @@ impl Drop for Up {
             eprintln!("up:\n{}", self.log());
         }
         for pid in members_of(&self.data()) {
-            let _ = Command::new("kill")
-                .args(["-KILL", &pid.to_string()])
-                .status();
+            let _ = quorate_support::shell::signal(pid, "KILL");
         }
     }
 }

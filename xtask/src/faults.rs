@@ -204,6 +204,7 @@ const HISTORIES: &str =
 fn said(mut command: Command, bug: &str) -> Result<String> {
     command
         .env("QUORATE_PLANTED", bug)
+        .env(quorate_support::effort::EXHAUSTIVE, "1")
         .env("RUST_BACKTRACE", "0");
     let output = command.output().context("cannot start a test binary")?;
     let text = [output.stdout, output.stderr].concat();

@@ -155,6 +155,7 @@ pub fn prove_scenarios() -> Result<()> {
             test,
         ]);
         command.env("CARGO_TARGET_DIR", &target);
+        command.env(quorate_support::effort::EXHAUSTIVE, "1");
         let output = command.env("QUORATE_PLANTED", row).output();
         Ok(String::from_utf8_lossy(&output.context("cannot start cargo")?.stdout).into_owned())
     };

@@ -47,7 +47,7 @@ pub fn run() -> Result<()> {
     let used = use_cluster(&mut up, rest);
     if up.try_wait()?.is_none() {
         // `cargo run` has replaced itself with the binary. This is the user's Ctrl-C.
-        shell::run("kill", &["-INT", &up.id().to_string()])?;
+        shell::signal(up.id(), "INT")?;
     }
     let status = up.wait()?;
     used.context(LOCAL)?;

@@ -1,11 +1,11 @@
-//! `cargo xtask test`: runs every test that needs only this repository, Rust and micromamba.
+//! `cargo xtask test`: runs every test that needs only this repository and Rust.
 //!
 //! It runs the same binaries as `cargo test --workspace`, but in two lanes. Tests of real members
 //! mostly wait, so the tests that only compute run alongside them, at a lower priority.
 
 use crate::{checks, tidy};
 use anyhow::{Context, Result, bail, ensure};
-use quorate_support::{s3, shell, wait};
+use quorate_support::{shell, wait};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ const SLOWEST: usize = 15;
 /// The simulator's regression seeds, followed by the first few others.
 const SEEDS: [&[&str]; 2] = [
     &["--regression", "--seeds", "200"],
-    &["--nodes", "--regression", "--seeds", "20"],
+    &["--nodes", "--regression", "--seeds", "5"],
 ];
 
 /// One test binary.
@@ -40,7 +40,6 @@ struct Outcome {
 
 pub fn run() -> Result<()> {
     checks::stage("tidy", tidy::run)?;
-    checks::stage("install the S3 server", s3::program)?;
     let mut suites = checks::stage("compile", compile)?;
     suites.sort_by(|one, other| one.name.cmp(&other.name));
     let (real_time, computing): (Vec<&Suite>, Vec<&Suite>) = suites

@@ -5,7 +5,7 @@ use crate::process::harness::{
 };
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Child;
 
 /// A single voter; its process ends with the value.
 pub struct Member {
@@ -128,9 +128,7 @@ impl Member {
     /// Stops it in good order.
     pub fn stop(&mut self) {
         let mut process = self.process.take().expect("it runs");
-        let pid = process.id().to_string();
-        let sent = Command::new("kill").arg(pid).status().expect("kill runs");
-        assert!(sent.success());
+        quorate_support::shell::signal(process.id(), "TERM").expect("it runs");
         let ended = process.wait().expect("it is our child");
         assert!(ended.success(), "{ended}:\n{}", self.log());
     }

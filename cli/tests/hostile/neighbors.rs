@@ -184,10 +184,12 @@ fn survives<T>(member: &Member, abuse: impl FnOnce() -> T) {
         let _end = scopeguard::guard((), |()| ends.store(true, Relaxed));
         let neighbor = scope.spawn(|| connected(member, async |it| behave(it, &done, &ends).await));
         let await_rounds = |more| {
-            let goal = done.load(Relaxed) + more;
-            wait_for("the well-behaved client", || {
-                done.load(Relaxed) >= goal || neighbor.is_finished()
-            });
+            // Each round must finish in time. Their total time depends on the machine.
+            for goal in (done.load(Relaxed) + 1..).take(more) {
+                wait_for("the well-behaved client", || {
+                    done.load(Relaxed) >= goal || neighbor.is_finished()
+                });
+            }
         };
         await_rounds(1);
         let _connections = abuse();

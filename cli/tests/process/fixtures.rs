@@ -18,9 +18,9 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn unpack(format: u32, entries: &[&str]) -> Self {
+    fn unpack(name: &str, entries: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        fixtures::unpack(format, entries, dir.path()).expect("the fixture unpacks");
+        fixtures::unpack(name, entries, dir.path()).expect("the fixture unpacks");
         let expected =
             std::fs::read(dir.path().join("expected.json")).expect("it is in the archive");
         let expected = serde_json::from_slice(&expected).expect("it is JSON");
@@ -75,15 +75,15 @@ fn assert_contains(actual: &Value, expected: &Value, ignored: &[&str], path: &st
     }
 }
 
-fn cluster_opens_in_full(format: u32) {
-    let fixture = Fixture::unpack(format, &[]);
+fn cluster_opens_in_full(name: &str) {
+    let fixture = Fixture::unpack(name, &[]);
     let server = Server {
         name: "quorate",
         program: env!("CARGO_BIN_EXE_quorate").into(),
         first: &["node"],
         more: &["--feature-gates=InitialCorruptCheck=true"],
     };
-    let cluster = Cluster::start(&server, fixture.dir.path(), fixtures::base_port(format));
+    let cluster = Cluster::start(&server, fixture.dir.path(), fixtures::base_port(name));
     let mut cluster = cluster.expect("the voters start");
     let all =
         [0, 1, 2, 3].map(|slot| format!("m{slot}=http://127.0.0.1:{}", cluster.port(slot) + 1));
@@ -132,39 +132,49 @@ fn cluster_opens_in_full(format: u32) {
 
 #[test]
 fn a_cluster_of_format_1_is_migrated_in_full() {
-    cluster_opens_in_full(1);
+    cluster_opens_in_full("format-1");
 }
 
 #[test]
 fn a_cluster_of_format_2_opens_in_full() {
-    cluster_opens_in_full(2);
+    cluster_opens_in_full("format-2");
 }
 
 #[test]
 fn a_cluster_of_format_3_opens_in_full() {
-    cluster_opens_in_full(3);
+    cluster_opens_in_full("format-3");
 }
 
 #[test]
 fn a_cluster_of_format_4_opens_with_its_keyspaces() {
-    cluster_opens_in_full(4);
+    cluster_opens_in_full("format-4");
+}
+
+#[test]
+fn a_cluster_of_release_0_1_1_opens_in_full() {
+    cluster_opens_in_full("release-0.1.1");
 }
 
 #[test]
 fn the_current_format_has_a_fixture() {
     assert!(
-        fixtures::path(format::CURRENT).exists(),
+        fixtures::ALL
+            .iter()
+            .any(|(_, listed)| *listed == format::CURRENT),
         "run `cargo xtask fixture`, and open it here"
     );
 }
 
 #[test]
 fn snapshot_files_of_every_format_restore_in_full() {
-    format::SUPPORTED.for_each(snapshot_restores_in_full);
+    // The first release could not save a snapshot.
+    for (name, _) in &fixtures::ALL[1..] {
+        snapshot_restores_in_full(name);
+    }
 }
 
-fn snapshot_restores_in_full(format: u32) {
-    let fixture = Fixture::unpack(format, &["snapshot.db", "expected.json"]);
+fn snapshot_restores_in_full(name: &str) {
+    let fixture = Fixture::unpack(name, &["snapshot.db", "expected.json"]);
     let port = free_ports();
     let (client, peer) = (
         format!("http://127.0.0.1:{port}"),
@@ -198,7 +208,7 @@ fn snapshot_restores_in_full(format: u32) {
 
 #[test]
 fn wal_inspect_names_the_format_of_an_old_directory() {
-    let fixture = Fixture::unpack(1, &["small", "expected.json"]);
+    let fixture = Fixture::unpack("format-1", &["small", "expected.json"]);
     let args = ["wal", "inspect", "small"].map(str::to_owned);
     let output = guard::run(&args, b"", fixture.dir.path());
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -32,6 +32,17 @@ pub fn wait_for(what: &str, condition: impl FnMut() -> bool) {
     }
 }
 
+/// Waits until a counter has grown by `more`. It gives up only if the counter stalls, because the
+/// total time depends on the machine.
+pub fn wait_for_progress(what: &str, more: u64, count: impl Fn() -> u64) {
+    let goal = count() + more;
+    let mut seen = goal - more;
+    while seen < goal {
+        wait_for(what, || count() > seen);
+        seen = count();
+    }
+}
+
 /// The first port of a block of 100 that nobody listens on.
 pub fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
@@ -106,10 +117,7 @@ impl Cluster {
 
     /// Sends a signal to a member's process.
     pub fn signal(&self, slot: usize, signal: &str) {
-        let sent = Command::new("kill")
-            .args([format!("-{signal}"), self.pid(slot).to_string()])
-            .status();
-        assert!(sent.expect("kill runs").success());
+        quorate_support::shell::signal(self.pid(slot), signal).expect("the member runs");
     }
 
     /// Returns whether a member's process is still running.

@@ -9,7 +9,6 @@ use crate::up::{Up, members_of};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 /// The slot whose disk suffers.
 const SLOT: u16 = 1;
@@ -36,10 +35,7 @@ fn kill_with(up: &mut Up, slots: &[u16]) {
     for slot in slots {
         let below = up.data().join(format!("slot-{slot}"));
         for pid in members_of(&below) {
-            let killed = Command::new("kill")
-                .args(["-KILL", &pid.to_string()])
-                .status();
-            assert!(killed.expect("kill runs").success());
+            quorate_support::shell::signal(pid, "KILL").expect("the member runs");
         }
         wait_for("the member to be gone", || members_of(&below).is_empty());
     }

@@ -3,7 +3,7 @@
 //!
 //! They measure bytes and not time: the length of an outage is a number of writes.
 
-use super::harness::{Cluster, http, json, rounds, wait_for};
+use super::harness::{Cluster, http, json, rounds, wait_for_progress};
 use quorate_api::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -61,8 +61,7 @@ impl Load {
 
     fn wait_writes(&self, more: u64) {
         let writes = || self.counts.writes.load(Ordering::Relaxed);
-        let before = writes();
-        wait_for(&format!("{more} writes"), || writes() >= before + more);
+        wait_for_progress("the next write", more, writes);
     }
 
     fn stop(self) {

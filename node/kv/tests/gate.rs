@@ -115,7 +115,7 @@ fn shapes() -> impl Strategy<Value = Shape> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(3, 24), rng_seed: RngSeed::Fixed(28), ..ProptestConfig::default() })]
     #[test]
     fn what_passes_the_gate_applies_and_opens_again(
         shapes in prop::collection::vec(shapes(), 3),

@@ -358,7 +358,7 @@ fn run(steps: &[Step]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(12, 96), ..ProptestConfig::default() })]
 
     #[test]
     fn the_state_machine_agrees_with_the_plain_model(

@@ -171,7 +171,7 @@ fn n9_every_file_of_a_directory_is_one_that_the_adversary_knows() {
 fn n8_a_flipped_bit_in_any_byte_of_any_file_loses_nothing_in_silence() {
     let original = member(100);
     for file in files(&original) {
-        for at in 0..original.bytes(&file).len() {
+        for at in (0..original.bytes(&file).len()).step_by(quorate_support::effort::choose(11, 1)) {
             let disk = original.fork(0);
             disk.flip(&file, at, at as u8);
             judge(&format!("{file}, byte {at} flipped"), start(&disk, 300));
@@ -184,7 +184,7 @@ fn f05_a_file_cut_at_any_byte_loses_nothing_in_silence() {
     let original = member(100);
     for file in files(&original) {
         let bytes = original.bytes(&file);
-        for length in 0..bytes.len() {
+        for length in (0..bytes.len()).step_by(quorate_support::effort::choose(11, 1)) {
             let disk = original.fork(0);
             disk.overwrite(&file, &bytes[..length]);
             judge(&format!("{file} cut to {length}"), start(&disk, 300));

@@ -155,7 +155,9 @@ fn cluster_converges_after_any_mix_of_faults() {
     let one = std::env::var("QUORATE_PLAN_SEED")
         .ok()
         .and_then(|text| text.parse::<u64>().ok());
-    let seeds = one.map_or(0..1_000, |seed| seed..seed + 1);
+    let seeds = one.map_or(0..quorate_support::effort::choose(100, 1_000), |seed| {
+        seed..seed + 1
+    });
     for seed in seeds {
         let outcome = std::panic::catch_unwind(|| run(seed));
         assert!(

@@ -266,7 +266,7 @@ impl Cluster {
 
     /// Sends SIGTERM to a member, and waits until it has exited with any status.
     pub fn terminate(&mut self, slot: usize) -> Result<()> {
-        shell::output("kill", &["-TERM", &self.pid(slot).to_string()])?;
+        shell::signal(self.pid(slot), "TERM")?;
         wait::until(&format!("m{slot} to stop"), READY_TIMEOUT, || {
             self.exit_status(slot).is_some()
         })

@@ -1,4 +1,4 @@
-//! Data directories that released binaries have written, one archive for each on-disk format.
+//! Stored data directories: one archive for each on-disk format and for each release.
 //!
 //! `cargo xtask fixture` writes an archive. It contains:
 //!
@@ -11,19 +11,30 @@ use crate::shell;
 use anyhow::Result;
 use std::path::{Path, PathBuf};
 
-/// Returns the path of the archive of a format.
-pub fn path(format: u32) -> PathBuf {
-    shell::root().join(format!("node/fixtures/format-{format}.tar.gz"))
+/// The name and the on-disk format of each fixture. Add new ones at the end.
+pub const ALL: [(&str, u32); 5] = [
+    ("format-1", 1),
+    ("format-2", 2),
+    ("format-3", 3),
+    ("format-4", 4),
+    ("release-0.1.1", 4),
+];
+
+/// Returns the path of an archive.
+pub fn path(name: &str) -> PathBuf {
+    shell::root().join(format!("node/fixtures/{name}.tar.gz"))
 }
 
 /// Returns the client port of `m0`. The peer URLs are part of the data, so the ports are fixed.
-pub fn base_port(format: u32) -> u16 {
-    31_000 + 100 * u16::try_from(format).expect("there are few formats")
+pub fn base_port(name: &str) -> u16 {
+    let mut ports = (31_100..).step_by(100).zip(ALL);
+    let found = ports.find(|(_, (listed, _))| *listed == name);
+    found.expect("the fixture is listed").0
 }
 
 /// Unpacks these entries of an archive into `dir`, or all entries if none is named.
-pub fn unpack(format: u32, entries: &[&str], dir: &Path) -> Result<()> {
-    let (archive, dir) = (path(format), dir.to_string_lossy());
+pub fn unpack(name: &str, entries: &[&str], dir: &Path) -> Result<()> {
+    let (archive, dir) = (path(name), dir.to_string_lossy());
     let options = ["-xzf", &archive.to_string_lossy(), "-C", &dir];
     shell::output("tar", &[&options, entries].concat()).map(drop)
 }

@@ -107,6 +107,15 @@ pub fn output(program: &str, args: &[&str]) -> Result<String> {
     String::from_utf8(output.stdout).context("output is not UTF-8")
 }
 
+/// Sends a signal, such as `TERM`. It uses the shell's `kill`, because the program is optional.
+pub fn signal(pid: u32, name: &str) -> Result<()> {
+    output(
+        "sh",
+        &["-c", r#"kill -s "$0" "$1""#, name, &pid.to_string()],
+    )
+    .map(drop)
+}
+
 /// Every file under `dir` (relative to the root) whose name ends in `suffix`, sorted, generated
 /// code and build output left out. A folder that does not exist has no files, and a file is one.
 pub fn files(dir: &str, suffix: &str) -> Result<Vec<PathBuf>> {

@@ -29,7 +29,7 @@ impl Standby {
 
     /// Sends a signal, and returns the output if the command then succeeds.
     fn end(mut self, signal: &str) -> Option<Value> {
-        shell::output("kill", &["-s", signal, &self.0.id().to_string()]).expect("it runs");
+        shell::signal(self.0.id(), signal).expect("it runs");
         let printed = serde_json::from_reader(self.0.stdout.take().expect("a pipe"));
         let status = self.0.wait().expect("it is our child");
         status.success().then(|| printed.expect("JSON"))
@@ -58,7 +58,7 @@ fn leader(cluster: &Cluster) -> usize {
 #[test]
 fn killed_leaders_leave_one_timeline_in_which_every_revision_is_restorable() {
     let mut sh = Shell::new();
-    let server = s3::Server::start(sh.dir.path()).unwrap();
+    let server = s3::Embedded::start(None).unwrap();
     let (url, old_key) = (format!("s3://{}/orders", s3::BUCKET), random_key());
     let access = format!(
         "--backup-endpoint={} --backup-credentials={} --backup-key-file={}",

@@ -1,4 +1,4 @@
-//! Tests of continuous backup: real members, a real S3 server, and the commands that restore.
+//! Tests of continuous backup: real members, an S3 server, and the commands that restore.
 
 mod fixture;
 mod interrupt;

@@ -48,7 +48,7 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     let (mut sh, port) = (Shell::new(), free_ports());
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let pair = [issued.cert.pem(), issued.signing_key.serialize_pem()];
-    let server = s3::Server::start_tls(sh.dir.path(), &pair).unwrap();
+    let server = s3::Embedded::start(Some(&pair)).unwrap();
     let mut other = rcgen::CertificateParams::default();
     other
         .distinguished_name
@@ -88,12 +88,12 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
         wait_for("the upload", || sh.output("backup wait").status.success());
     }
 
-    server.signal("STOP").unwrap();
+    server.set_paused(true);
     sh.ok("put short outage");
     wait_for("a lag", || {
         metric(port, "quorate_backup_lag_seconds") >= 2.0
     });
-    server.signal("CONT").unwrap();
+    server.set_paused(false);
     wait_for("the upload", || sh.output("backup wait").status.success());
     assert_eq!(
         sh.pairs(&format!("short --archive {archive}")),
@@ -101,9 +101,9 @@ fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     );
     assert!(metric(port, "quorate_backup_gaps_total") < 1.0);
 
-    server.signal("STOP").unwrap();
+    server.set_paused(true);
     overflow_the_hold(&sh, port);
-    server.signal("CONT").unwrap();
+    server.set_paused(false);
     wait_for("the upload", || sh.output("backup wait").status.success());
     assert_eq!(metric(port, "quorate_backup_gaps_total").to_string(), "1");
     let listed = sh.output(&format!("backup list {archive} -o simple"));

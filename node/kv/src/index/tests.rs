@@ -275,7 +275,7 @@ fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quorate_support::effort::choose(8, 64), ..ProptestConfig::default() })]
 
     #[test]
     fn the_index_agrees_with_an_ordered_map(

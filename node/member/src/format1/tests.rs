@@ -15,7 +15,7 @@ use std::path::Path;
 /// The small directory of the fixture. Its member was killed during writes.
 fn old_disk() -> SimDisk {
     let unpacked = tempfile::tempdir().unwrap();
-    fixtures::unpack(1, &["small"], unpacked.path()).unwrap();
+    fixtures::unpack("format-1", &["small"], unpacked.path()).unwrap();
     let disk = SimDisk::new(1);
     // The segments of the new log are a fraction of this.
     disk.set_capacity(64 << 20);

@@ -879,7 +879,8 @@ async fn rotation_survives_a_fault_at_any_write() {
         "only {writes} writes: the faults below reach nothing"
     );
     // Each rotation takes seconds, so only `cargo xtask nightly` fails every write.
-    let stride = std::env::var_os("QUORATE_ALL_FAULTS").map_or(3, |_| 1);
+    let stride = std::env::var_os("QUORATE_ALL_FAULTS")
+        .map_or(quorate_support::effort::choose(21, 3), |_| 1);
     for number in (0..writes).step_by(stride) {
         life(Some((number, FAULTS[number % FAULTS.len()]))).await;
     }

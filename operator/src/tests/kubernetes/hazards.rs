@@ -67,7 +67,8 @@ async fn grown(size: u32) -> Around {
 #[tokio::test]
 async fn lost_status_is_restored_from_the_volumes() {
     let mut found = 0;
-    for passes in (0..24).step_by(2) {
+    let moments = Vec::from_iter((0..24).step_by(quorate_support::effort::choose(6, 2)));
+    for &passes in &moments {
         let around = Around::new().await;
         apply_cluster(&around, 2);
         let mut operator = Operator::new(&around);
@@ -89,7 +90,11 @@ async fn lost_status_is_restored_from_the_volumes() {
         let is_stopped = !is_bootstrapped && has_reason(&around, "BootstrapLost");
         assert!(is_stopped || around.group().voters().len() == 2, "{why}");
     }
-    assert!((3..12).contains(&found), "{found} of 12 were bootstrapped");
+    let all = moments.len();
+    assert!(
+        (all / 4..all).contains(&found),
+        "{found} of {all} were bootstrapped"
+    );
 }
 
 #[tokio::test]

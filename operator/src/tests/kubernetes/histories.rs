@@ -236,7 +236,7 @@ async fn run(seed: u64) {
 #[test]
 fn cluster_on_kubernetes_converges_after_any_mix_of_faults() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let many = number("QUORATE_PASS_SEEDS").unwrap_or(25);
+    let many = number("QUORATE_PASS_SEEDS").unwrap_or(quorate_support::effort::choose(5, 25));
     let seeds = number("QUORATE_PASS_SEED").map_or(0..many, |seed: u64| seed..seed + 1);
     for seed in seeds {
         let outcome = std::panic::catch_unwind(|| {

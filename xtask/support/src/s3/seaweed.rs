@@ -1,46 +1,16 @@
-//! Runs a real S3 server, SeaweedFS, for the tests and benchmarks of backup.
+//! Runs a real S3 server, SeaweedFS, for the end-to-end tests and the benchmarks.
 
+use super::{BUCKET, Key};
 use crate::{conda, http, shell, wait};
 use anyhow::{Context, Result, bail};
 use serde_json::json;
 use std::fs::{self, File};
-use std::io::Read as _;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The bucket that every server has.
-pub const BUCKET: &str = "backups";
 const VERSION: &str = "4.18";
-
-/// An access key that the server accepts.
-#[derive(Clone, Debug)]
-pub struct Key {
-    /// The value of `AWS_ACCESS_KEY_ID`.
-    pub id: String,
-    /// The value of `AWS_SECRET_ACCESS_KEY`.
-    pub secret: String,
-}
-
-impl Key {
-    /// Generates a key.
-    pub fn random() -> Result<Self> {
-        let mut bytes = [0; 16];
-        File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        let secret = format!("{:032x}", u128::from_le_bytes(bytes));
-        let id = format!("TEST{}", secret[..8].to_uppercase());
-        Ok(Self { id, secret })
-    }
-
-    /// Returns the content of a file for `--backup-credentials`.
-    pub fn file(&self) -> String {
-        format!(
-            "AWS_ACCESS_KEY_ID={}\nAWS_SECRET_ACCESS_KEY={}\n",
-            self.id, self.secret
-        )
-    }
-}
 
 /// A running server, which is killed when this is dropped.
 pub struct Server {
@@ -56,7 +26,7 @@ pub fn program() -> Result<PathBuf> {
     static INSTALLING: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _only_one = INSTALLING.lock();
     conda::program("seaweedfs", VERSION, "weed")?
-        .context("the backup tests need SeaweedFS from conda-forge. Install micromamba")
+        .context("this command needs SeaweedFS from conda-forge. Install micromamba")
 }
 
 impl Server {
@@ -67,20 +37,11 @@ impl Server {
 
     /// Starts a server whose S3 port is on `host`, an address of this network namespace.
     pub fn start_on(dir: &Path, host: &str) -> Result<Self> {
-        Self::launch(dir, host, None)
-    }
-
-    /// Starts a server on loopback that serves HTTPS with this certificate and key, in PEM.
-    pub fn start_tls(dir: &Path, pair: &[String; 2]) -> Result<Self> {
-        Self::launch(dir, "127.0.0.1", Some(pair))
-    }
-
-    fn launch(dir: &Path, host: &str, tls: Option<&[String; 2]>) -> Result<Self> {
         // Another process can take a port between its choice and its use.
-        Self::try_start(dir, host, tls).or_else(|_| Self::try_start(dir, host, tls))
+        Self::try_start(dir, host).or_else(|_| Self::try_start(dir, host))
     }
 
-    fn try_start(dir: &Path, host: &str, tls: Option<&[String; 2]>) -> Result<Self> {
+    fn try_start(dir: &Path, host: &str) -> Result<Self> {
         let (program, keys) = (program()?, [Key::random()?, Key::random()?]);
         let dir = dir.join(&keys[0].id);
         fs::create_dir_all(&dir)?;
@@ -95,19 +56,13 @@ impl Server {
         let (log, ports) = (File::create(dir.join("weed.log"))?, free_ports()?);
         let mut command = command(&program, &dir, host, &ports);
         let plain = format!("http://{host}:{}", ports[0]);
-        if let Some([certificate, key]) = tls {
-            fs::write(dir.join("tls.crt"), certificate)?;
-            fs::write(dir.join("tls.key"), key)?;
-            command.args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"]);
-            command.arg(format!("-s3.port.https={}", ports[8]));
-        }
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
         let mut server = Self {
             process: command.spawn()?,
-            endpoint: tls.map_or(plain.clone(), |_| format!("https://{host}:{}", ports[8])),
+            endpoint: plain.clone(),
             keys,
         };
         let (agent, filer) = (http::agent(), format!("http://127.0.0.1:{}", ports[2]));
@@ -132,11 +87,6 @@ impl Server {
             Ok(has_volume && is_up(format!("{plain}/status")))
         })?;
         Ok(server)
-    }
-
-    /// Sends a signal, such as `STOP` to make every request hang, or `CONT` to end that.
-    pub fn signal(&self, name: &str) -> Result<()> {
-        shell::output("kill", &["-s", name, &self.process.id().to_string()]).map(drop)
     }
 }
 
@@ -179,7 +129,7 @@ fn command(program: &Path, dir: &Path, host: &str, ports: &[u16]) -> Command {
 }
 
 fn free_ports() -> Result<Vec<u16>> {
-    let listeners = (0..9).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let listeners = (0..8).map(|_| TcpListener::bind("127.0.0.1:0"));
     let listeners = listeners.collect::<Result<Vec<_>, _>>()?;
     listeners
         .iter()
