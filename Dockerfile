@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # Builds the Quorate image. It contains one static binary, for members and for the operator.
-#   docker build --build-arg VERSION=0.1.1 -t quorate/quorate:0.1.1 .
+#   docker build --build-arg VERSION=0.2.0 -t quorate/quorate:0.2.0 .
 # The image has CA roots for backups over HTTPS, but no shell and no libraries. It runs as a numeric
 # non-root user and supports a read-only root file system. A member needs only its data directory.
 # `cargo xtask image` builds the same image without a container engine. A test compares the two.
@@ -11,16 +11,18 @@ RUN apt-get update && \
     rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-ENV RUSTFLAGS="-C target-feature=+crt-static -C strip=debuginfo"
+ENV RUSTFLAGS="-C target-feature=+crt-static"
 # With --target, the flags do not apply to build scripts and macros, which must link dynamically.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     target="$(rustc -vV | sed -n 's/^host: //p')" && \
     cargo build --locked --release --package quorate --target "$target" && \
+    RUSTFLAGS= cargo xtask notices /image/usr/share/doc/quorate && \
     mkdir -p /image/usr/local/bin /image/etc/ssl/certs /image/tmp && \
     chmod 1777 /image/tmp && \
     cp "target/$target/release/quorate" /image/usr/local/bin/quorate
 RUN ! readelf --program-headers /image/usr/local/bin/quorate | grep -q INTERP && \
+    install -D -m 644 /usr/share/doc/ca-certificates/copyright /image/usr/share/doc/ca-certificates/copyright && \
     ln -s quorate /image/usr/local/bin/etcd && \
     cat /usr/share/ca-certificates/mozilla/*.crt > /image/etc/ssl/certs/ca-certificates.crt && \
     echo 'quorate:x:65532:65532:quorate:/:/sbin/nologin' > /image/etc/passwd && \

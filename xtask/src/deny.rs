@@ -1,6 +1,6 @@
 //! `cargo xtask deny`: checks the locked dependencies against `deny.toml`.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use quorate_support::{conda, shell};
 use std::path::PathBuf;
 
@@ -23,12 +23,9 @@ pub fn run() -> Result<()> {
     ])
 }
 
-/// Checks the published security advisories, if their database can be downloaded.
+/// Checks the published security advisories. It fails if their database cannot be downloaded.
 pub fn advisories() -> Result<()> {
-    if let Err(error) = deny(&["fetch", "db"]) {
-        println!("the advisories are NOT checked, because they cannot be fetched: {error:#}");
-        return Ok(());
-    }
+    deny(&["fetch", "db"]).context("the advisories cannot be downloaded, so none was checked")?;
     deny(&["check", "--disable-fetch", "advisories"])
 }
 

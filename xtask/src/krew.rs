@@ -1,21 +1,22 @@
 //! `cargo xtask krew`: packages the kubectl plugin and its manifest for krew.
 
+use crate::dist;
 use anyhow::Result;
-use quorate_support::cluster;
-use quorate_support::shell;
+use quorate_support::{notices, shell};
 use sha2::{Digest, Sha256};
-use std::env::consts::{ARCH, OS};
+use std::env::consts::OS;
 use std::fs;
 
 /// `url`: the folder in which the archive is going to be published.
 pub fn run(url: &str) -> Result<()> {
     let (folder, version) = (shell::target().join("krew"), env!("CARGO_PKG_VERSION"));
-    let machine = ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64");
+    let machine = dist::architecture();
     let name = format!("kubectl-quorate-{version}-{OS}-{machine}.tar.gz");
-    fs::create_dir_all(&folder)?;
-    fs::copy(cluster::quorate()?.program, folder.join("kubectl-quorate"))?;
-    fs::copy(shell::root().join("LICENSE"), folder.join("LICENSE"))?;
-    let pack = r#"cd "$0" && strip kubectl-quorate && tar czf "$1" kubectl-quorate LICENSE"#;
+    let contents = folder.join("contents");
+    notices::write(&contents)?;
+    // The static binary runs on any distribution.
+    fs::copy(dist::static_program()?, contents.join("kubectl-quorate"))?;
+    let pack = r#"cd "$0"/contents && tar czf ../"$1" *"#;
     shell::output("sh", &["-c", pack, &folder.to_string_lossy(), &name])?;
     let digest = Sha256::digest(fs::read(folder.join(&name))?);
     let digest = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
@@ -29,7 +30,7 @@ pub fn run(url: &str) -> Result<()> {
     for (word, value) in [
         ("VERSION", version),
         ("SYSTEM", OS),
-        ("MACHINE", &machine),
+        ("MACHINE", machine),
         ("DIGEST", &digest),
         ("ARCHIVE", &archive),
     ] {

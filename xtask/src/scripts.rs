@@ -4,7 +4,7 @@
 //! tool is installed only when there is a file for it.
 
 use anyhow::{Context, Result, ensure};
-use quorate_support::{go, packages, shell};
+use quorate_support::{conda, go, packages, shell};
 use std::path::Path;
 
 const CONFIG: &str = "xtask/lint";
@@ -22,6 +22,11 @@ pub fn run() -> Result<()> {
     with(&[".go"]).into_iter().try_for_each(go_file)?;
     javascript(&with(&[".js", ".mjs", ".cjs", ".jsx", ".ts", ".tsx"]))?;
     packages::need("shellcheck", "shellcheck")?;
+    let actionlint = conda::program("actionlint", "1.7.12", "actionlint")?;
+    let actionlint = actionlint.context("the workflows cannot be checked: install micromamba")?;
+    shell::run(&actionlint.to_string_lossy(), &[])?;
+    let options = ["-fsyntax-only", "-Wall", "-Wextra", "-Werror"];
+    check(Path::new("cc"), &options, &with(&[".c"]))?;
     shell::run(
         "shellcheck",
         &with(&[".sh", ".ci/run", "/postinst", "/prerm"]),

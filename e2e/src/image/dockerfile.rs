@@ -1,9 +1,9 @@
 //! Checks the `Dockerfile` against the constants of `cargo xtask image`, so that both build the
 //! same image.
 
-use super::roots::{BUNDLE, PACKAGE, SOURCE};
+use super::roots::{BUNDLE, NOTICE, PACKAGE, SOURCE};
 use super::{ETCD_LINK, GROUP, LABELS, PASSWD, PATH_VARIABLE, PORTS, PROGRAM, STATIC_FLAGS, USER};
-use quorate_support::shell;
+use quorate_support::{notices, shell};
 
 #[test]
 fn the_dockerfile_builds_the_same_image() {
@@ -28,6 +28,11 @@ fn missing(dockerfile: &str, toolchain: &str) -> Vec<String> {
         format!("    apt-get install -y --no-install-recommends {PACKAGE} gcc libc6-dev && \\"),
         format!("    cat {SOURCE}/*.crt > /image{BUNDLE} && \\"),
         format!("ENV RUSTFLAGS=\"{STATIC_FLAGS}\""),
+        format!(
+            "    RUSTFLAGS= cargo xtask notices /image/{} && \\",
+            notices::DIRECTORY
+        ),
+        format!("    install -D -m 644 {NOTICE} /image{NOTICE} && \\"),
         "FROM scratch".to_owned(),
         format!("USER {USER}"),
         format!("ENTRYPOINT [\"{PROGRAM}\"]"),

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail};
 use archive::{File, Image};
 use clap::{Args, ValueEnum};
 use quorate_support::releases::Release;
-use quorate_support::shell;
+use quorate_support::{notices, shell};
 use std::path::PathBuf;
 
 /// The user and group that the process runs as; pods that demand non-root need the number.
@@ -119,6 +119,13 @@ pub fn build(options: &Options) -> Result<PathBuf> {
     let mut image = image(&name, &version, bytes);
     image.files.push(roots::file()?);
     image.files.extend(libraries);
+    if options.profile == Profile::Release {
+        for (name, text) in notices::files()? {
+            let path = format!("{}/{name}", notices::DIRECTORY);
+            image.files.push(File::text(&path, &text));
+        }
+        image.files.push(roots::notice()?);
+    }
     archive::write(&image, &output)?;
     let size = std::fs::metadata(&output)?.len() as f64 / 1e6;
     println!("image {name}: {} ({size:.1} MB)", output.display());
@@ -190,7 +197,7 @@ fn compile_static() -> Result<PathBuf> {
 }
 
 /// Compiler flags of a program that loads nothing; the `Dockerfile` has the same.
-pub const STATIC_FLAGS: &str = "-C target-feature=+crt-static -C strip=debuginfo";
+pub const STATIC_FLAGS: &str = "-C target-feature=+crt-static";
 
 fn host_target() -> Result<String> {
     let version = shell::output("rustc", &["-vV"])?;

@@ -14,6 +14,8 @@ pub const PACKAGE: &str = "ca-certificates";
 pub const SOURCE: &str = "/usr/share/ca-certificates/mozilla";
 /// Where a member looks for the system's roots.
 pub const BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The license notice of the roots, in the package and in the image.
+pub const NOTICE: &str = "/usr/share/doc/ca-certificates/copyright";
 /// Names a directory to use instead of [`SOURCE`], on a system without the package.
 const VARIABLE: &str = "QUORATE_CA_ROOTS";
 
@@ -30,6 +32,12 @@ pub fn file() -> Result<File> {
     }
     let bundle = bundle(Path::new(&chosen.unwrap_or_else(|| SOURCE.into())))?;
     Ok(File::text(BUNDLE.trim_start_matches('/'), &bundle))
+}
+
+/// Returns the license notice of the roots.
+pub fn notice() -> Result<File> {
+    let text = shell::read(Path::new(NOTICE))?;
+    Ok(File::text(NOTICE.trim_start_matches('/'), &text))
 }
 
 /// Joins the `*.crt` files of a directory, in the order of their names.

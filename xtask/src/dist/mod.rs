@@ -6,7 +6,7 @@ use crate::chart::Tools;
 use crate::kube;
 use anyhow::{Context, Result};
 use clap::Args;
-use quorate_support::shell;
+use quorate_support::{notices, shell};
 use sha2::{Digest, Sha256};
 use std::env::consts::{ARCH, OS};
 use std::fs;
@@ -31,11 +31,8 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let (out, staging) = (fresh("dist")?, fresh("dist-staging")?);
-    // The image build leaves the static binary next to its archive.
-    kube::run(&["image"])?;
     let program = staging.join("quorate");
-    let built = shell::target().join("image/quorate");
-    shell::run("strip", &["--output-file", &text(&program), &text(&built)])?;
+    fs::copy(static_program()?, &program)?;
 
     let archive = archive(&program, &staging, &out)?;
     let package = debian_package(&program, &staging.join("debian"), &out)?;
@@ -60,13 +57,19 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Builds the image, and returns the static binary that it contains.
+pub fn static_program() -> Result<PathBuf> {
+    kube::run(&["image"])?;
+    Ok(shell::target().join("image/quorate"))
+}
+
 fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
     let name = format!("quorate-{VERSION}-{OS}-{}", architecture());
     let root = staging.join(&name);
     install_program(program, &root)?;
-    for (source, file) in [("LICENSE", "LICENSE"), ("docs/packages.md", "README.md")] {
-        install(&shell::root().join(source), &root.join(file), "644")?;
-    }
+    notices::write(&root)?;
+    let manual = shell::root().join("docs/packages.md");
+    install(&manual, &root.join("README.md"), "644")?;
     for file in ["quorate.service", "quorate.yaml"] {
         install(
             &deployed("systemd", file),
@@ -83,6 +86,7 @@ fn archive(program: &Path, staging: &Path, out: &Path) -> Result<PathBuf> {
 
 fn debian_package(program: &Path, root: &Path, out: &Path) -> Result<PathBuf> {
     install_program(program, &root.join("usr"))?;
+    notices::write(&root.join(notices::DIRECTORY))?;
     for (from, to, mode) in [
         (
             deployed("systemd", "quorate.service"),
@@ -149,7 +153,7 @@ fn deployed(directory: &str, file: &str) -> PathBuf {
 }
 
 /// Returns the name that Debian and Kubernetes use for this CPU architecture.
-fn architecture() -> &'static str {
+pub fn architecture() -> &'static str {
     match ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

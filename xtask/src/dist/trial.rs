@@ -2,7 +2,7 @@
 
 use super::{fresh, text};
 use anyhow::{Context, Result, ensure};
-use quorate_support::shell;
+use quorate_support::{notices, shell};
 use std::path::Path;
 
 /// The default ports may belong to a cluster of the developer.
@@ -18,6 +18,13 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     up_once("the archive", &unpacked.join("bin/quorate"))?;
     shell::run("dpkg-deb", &["--extract", &text(package), &into])?;
     up_once("the Debian package", &unpacked.join("usr/bin/quorate"))?;
+    for (name, text) in notices::files()? {
+        for directory in [&unpacked, &unpacked.join(notices::DIRECTORY)] {
+            let path = directory.join(name);
+            ensure!(shell::read(&path)? == text, "{} differs", path.display());
+        }
+    }
+    check_name_lookup(&unpacked.join("bin/quorate"))?;
 
     // Cargo verifies each package by building it, which leaves the binary in the target directory.
     let built = shell::target().join("dist-crates");
@@ -42,6 +49,29 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     ];
     shell::run("cargo", &install)?;
     up_once("cargo install", &root.join("bin/quorate"))
+}
+
+/// Checks that a name lookup loads none of the host's NSS modules.
+///
+/// glibc loads a module for each source in `/etc/nsswitch.conf` that is not built in. The lookup
+/// runs in namespaces without a network, in which that file names such a source.
+fn check_name_lookup(program: &Path) -> Result<()> {
+    let sources = program.with_file_name("nsswitch.conf");
+    std::fs::write(&sources, "hosts: missing [UNAVAIL=return] files\n")?;
+    let script = r#"mount --bind "$0" /etc/nsswitch.conf && "$1" status --endpoints=localhost:1"#;
+    let output = shell::command("unshare")
+        .args(["--map-root-user", "--mount", "--net", "sh", "-c", script])
+        .args([&sources, program])
+        .output()
+        .context("cannot start unshare, which is in util-linux")?;
+    // The name is resolved only if the file is ignored. The connection then fails.
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        message.contains("etwork is unreachable"),
+        "the static binary follows /etc/nsswitch.conf, or the check could not run: {message}"
+    );
+    println!("dist: the static binary loads no NSS module");
+    Ok(())
 }
 
 fn up_once(source: &str, program: &Path) -> Result<()> {

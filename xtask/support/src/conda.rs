@@ -7,24 +7,31 @@ use std::path::PathBuf;
 /// Returns the path of `program` from a conda-forge package, which is installed into the cache
 /// once. Returns `None` if `micromamba` or the package is not available.
 pub fn program(package: &str, version: &str, program: &str) -> Result<Option<PathBuf>> {
-    let prefix = go::cache()?.join(format!("{package}-{version}"));
-    let path = prefix.join("bin").join(program);
-    if path.exists() {
-        return Ok(Some(path));
-    }
-    let args = [
-        "create",
-        "--yes",
-        "--override-channels",
-        "--channel=conda-forge",
-        &format!("--prefix={}", prefix.display()),
-        &format!("{package}=={version}"),
-    ];
-    if let Err(error) = shell::output("micromamba", &args) {
+    let name = format!("{package}-{version}");
+    let path = go::cache()?.join(&name).join("bin").join(program);
+    if !path.exists()
+        && let Err(error) = environment(&name, &[format!("{package}=={version}")])
+    {
         eprintln!("{program} is not available from conda-forge: {error:#}");
         return Ok(None);
     }
     Ok(Some(path))
+}
+
+/// Installs packages into one directory of the cache, and returns that directory.
+pub fn environment(name: &str, packages: &[String]) -> Result<PathBuf> {
+    let prefix = go::cache()?.join(name);
+    let target = format!("--prefix={}", prefix.display());
+    let mut args = vec![
+        "create",
+        "--yes",
+        "--override-channels",
+        "--channel=conda-forge",
+        &target,
+    ];
+    args.extend(packages.iter().map(String::as_str));
+    shell::output("micromamba", &args)?;
+    Ok(prefix)
 }
 
 /// Returns the path of a Rust program. Without conda-forge, it is compiled into the cache once.

@@ -3,11 +3,13 @@
 pub mod certificates;
 pub mod cluster;
 pub mod conda;
+pub mod effort;
 pub mod etcd;
 pub mod fixtures;
 pub mod go;
 pub mod http;
 pub mod keyspaces;
+pub mod notices;
 pub mod packages;
 pub mod releases;
 pub mod s3;
