@@ -5103,10 +5103,10 @@ spec:
                     type: string
                 type: object
               version:
-                default: "0.1.1"
+                default: "0.2.0"
                 description: |-
                   Version of the members, `major.minor.patch`. It is also the tag of the image, unless
-                  `image` names another. Default: `0.1.1`.
+                  `image` names another. Default: `0.2.0`.
                 maxLength: 64
                 pattern: ^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?$
                 type: string
@@ -6380,7 +6380,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 ---
 # People with the built-in roles of a namespace may do with its clusters and keyspaces what the role says.
@@ -6393,7 +6393,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -6412,7 +6412,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -6430,7 +6430,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -6447,7 +6447,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
@@ -6503,7 +6503,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [""]
@@ -6525,7 +6525,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6545,7 +6545,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6566,7 +6566,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 rules:
   # A name cannot restrict `create`: the object does not exist yet.
@@ -6588,7 +6588,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -6609,7 +6609,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   selector:
@@ -6631,7 +6631,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   replicas: 1
@@ -6651,7 +6651,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: quorate-operator
         app.kubernetes.io/part-of: quorate
-        app.kubernetes.io/version: 0.1.1
+        app.kubernetes.io/version: 0.2.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -6666,7 +6666,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorate/quorate:0.1.1
+          image: quorate/quorate:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - operator
@@ -6724,7 +6724,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   # A warning must never block a request.
@@ -6758,7 +6758,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   policyName: quorate-operator-warnings

@@ -19,16 +19,18 @@ const LARGE_VALUES: usize = 70;
 /// Enough entries for members to release the start of the write-ahead log.
 const SMALL_VALUES: usize = 600;
 
-pub fn run(format: u32) -> Result<()> {
-    let archive = fixtures::path(format);
+pub fn run(name: &str) -> Result<()> {
+    let listed = fixtures::ALL
+        .into_iter()
+        .find(|(listed, _)| *listed == name);
+    let (_, format) = listed.context("list the fixture in xtask/support/src/fixtures.rs first")?;
+    let archive = fixtures::path(name);
     ensure!(
         !archive.exists(),
         "{} exists. A fixture does not change once its format is released",
         shell::shown(&archive)
     );
-    let release = RELEASES
-        .into_iter()
-        .find(|release| release.format == format);
+    let release = RELEASES.into_iter().find(|release| release.fixture == name);
     let program = release.map_or_else(|| Ok(cluster::quorate()?.program), |it| it.program())?;
     let server = Server {
         name: "quorate",
@@ -37,7 +39,7 @@ pub fn run(format: u32) -> Result<()> {
         more: &["--snapshot-catchup-entries=10"],
     };
     let dir = shell::target().join("fixture");
-    let mut cluster = Cluster::start(&server, &dir, fixtures::base_port(format))?;
+    let mut cluster = Cluster::start(&server, &dir, fixtures::base_port(name))?;
     let client = Client {
         program: server.program,
         endpoint: cluster.endpoint(0),

@@ -21,6 +21,7 @@ mod fuzz;
 mod krew;
 mod kube;
 mod literals;
+mod macos;
 mod nightly;
 mod planted;
 mod quickstart;
@@ -34,7 +35,8 @@ mod upgrade;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-use quorate_support::etcd;
+use quorate_support::{etcd, notices, releases};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Runs Quorate's checks, generators, simulations and comparisons with etcd.
@@ -55,18 +57,29 @@ enum Command {
     Quickstart,
     /// Checks dependencies for licenses, sources and banned crates.
     Deny,
-    /// Lints and type-checks Python, Go, JavaScript and shell files.
+    /// Lints and type-checks Python, Go, JavaScript, C, shell and workflow files.
     LintScripts,
     /// Installs the third-party tools that the checks need.
     Tools,
     /// Compares the public surface with `docs/public-surface.txt`.
     Surface(surface::Options),
-    /// Upgrades a cluster from the latest release and rolls it back, under load.
-    Upgrade,
-    /// Writes the fixture of an on-disk format, with the release that uses it or with this tree.
+    /// Upgrades a cluster from a release and rolls it back, under load.
+    Upgrade {
+        /// The version of the release.
+        #[arg(default_value = releases::LATEST.version, value_parser = releases::parse)]
+        from: releases::Release,
+    },
+    /// Writes a fixture, with the release that it belongs to or with this tree.
     Fixture {
-        /// The format number.
-        format: u32,
+        /// Its name, such as `format-5` or `release-0.1.1`.
+        name: String,
+    },
+    /// Checks that the binary compiles for macOS on Apple silicon (needs micromamba).
+    Macos,
+    /// Writes the license, the third-party notices and the SBOM of the static binary.
+    Notices {
+        /// Where to write them.
+        directory: PathBuf,
     },
     /// Formats the sources and regenerates the generated files.
     Fix,
@@ -157,6 +170,7 @@ fn install_tools() -> Result<()> {
     deny::program()?;
     etcd::oracle()?;
     etcd::probe()?;
+    etcd::chains()?;
     chart::install_tools()
 }
 
@@ -170,8 +184,10 @@ fn main() -> ExitCode {
         Command::LintScripts => scripts::run(),
         Command::Tools => install_tools(),
         Command::Surface(options) => surface::run(&options),
-        Command::Upgrade => upgrade::run(),
-        Command::Fixture { format } => fixture::run(format),
+        Command::Upgrade { from } => upgrade::run(from),
+        Command::Macos => macos::run(),
+        Command::Notices { directory } => notices::write(&directory),
+        Command::Fixture { name } => fixture::run(&name),
         Command::Fix => checks::fix(),
         Command::Tidy => tidy::run(),
         Command::Codegen { check } => checks::codegen(check),

@@ -1,17 +1,20 @@
 //! `cargo xtask nightly`: runs the checks that take too long for CI. Run them before a release.
 
 use crate::{
-    bench, checks, compat, console, deny, dist, faults, foreign, fuzz, kube, planted, upgrade,
+    bench, checks, compat, console, deny, dist, faults, foreign, fuzz, kube, macos, planted,
+    upgrade,
 };
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use quorate_support::shell;
+use quorate_support::{effort, releases, shell};
 
 /// Each can be run by itself.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Part {
     /// Checks the locked dependencies for security advisories.
     Dependencies,
+    /// Checks that the binary compiles for macOS.
+    Macos,
     /// Simulates the Raft core with a million seeds.
     Core,
     /// Simulates full nodes with 50,000 seeds.
@@ -48,7 +51,7 @@ pub enum Part {
     Kube,
     /// Tests the console in both themes, at both widths, and with ten million keys.
     Console,
-    /// Runs a rolling upgrade from the latest release and back, with processes and with Helm.
+    /// Runs a rolling upgrade from each release and back, with processes and with Helm.
     Upgrade,
     /// Builds the release packages and starts a cluster from each.
     Dist,
@@ -77,11 +80,12 @@ pub fn run(part: Option<Part>) -> Result<()> {
     };
     match part {
         Part::Dependencies => deny::advisories(),
+        Part::Macos => macos::run(),
         Part::Core => {
             std::fs::write(&marks, "")?;
             simulate("--seeds 1000000")
         }
-        Part::Nodes => simulate("--nodes --seeds 50000"),
+        Part::Nodes => simulate("--nodes --start 1 --seeds 50000"),
         Part::Watches => simulate("--nodes --start 100001 --seeds 50000"),
         Part::Levels => simulate("--nodes --start 1000001 --seeds 50000"),
         Part::Auth => simulate("--nodes --start 2000001 --seeds 50000"),
@@ -119,13 +123,21 @@ pub fn run(part: Option<Part>) -> Result<()> {
             };
             run(all).and_then(|()| run(console::Command::Large))
         }
-        Part::Upgrade => upgrade::run().and_then(|()| kube::run(&["kube", "test", "release"])),
+        Part::Upgrade => upgrades(),
         Part::Dist => dist::run(&dist::Options { check: true }),
         Part::Processes => processes(),
         Part::Bench => {
             bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)
         }
     }
+}
+
+fn upgrades() -> Result<()> {
+    // The first release has no peer protocol in common with the others.
+    for release in &releases::RELEASES[1..] {
+        upgrade::run(*release)?;
+    }
+    kube::run(&["kube", "test", "release"])
 }
 
 fn processes() -> Result<()> {
@@ -143,7 +155,11 @@ fn processes() -> Result<()> {
 
 /// Every fault at every write of an operator, more histories, and every guard taken out in turn.
 fn faults() -> Result<()> {
-    let all = [("QUORATE_ALL_FAULTS", "1"), ("QUORATE_PASS_SEEDS", "1000")];
+    let all = [
+        ("QUORATE_ALL_FAULTS", "1"),
+        ("QUORATE_PASS_SEEDS", "1000"),
+        (effort::EXHAUSTIVE, "1"),
+    ];
     let args = [
         "test",
         "--workspace",

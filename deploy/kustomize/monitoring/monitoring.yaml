@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 77007506b5771f21. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   selector:
@@ -40,7 +40,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   namespaceSelector:
@@ -71,7 +71,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   groups:

@@ -1,5 +1,5 @@
 # The operator for its own namespace only, with Roles instead of ClusterRoles.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 6b27cc96b7fdfd4a. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 77007506b5771f21. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -18,7 +18,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -31,7 +31,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 rules:
   - apiGroups: [quorate.dev]
@@ -87,7 +87,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 rules:
   # A name cannot restrict `create`: the object does not exist yet.
@@ -109,7 +109,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -130,7 +130,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -151,7 +151,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   selector:
@@ -173,7 +173,7 @@ metadata:
     app.kubernetes.io/instance: quorate
     app.kubernetes.io/part-of: quorate
     app.kubernetes.io/managed-by: kubectl
-    app.kubernetes.io/version: "0.1.1"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: operator
 spec:
   replicas: 1
@@ -193,7 +193,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: quorate-operator
         app.kubernetes.io/part-of: quorate
-        app.kubernetes.io/version: 0.1.1
+        app.kubernetes.io/version: 0.2.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -208,7 +208,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: quorate/quorate:0.1.1
+          image: quorate/quorate:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - operator

@@ -27,17 +27,21 @@ pub fn upgrade(kube: &Kube) -> Result<()> {
             cluster.pods() == before,
             "the new operator has restarted members"
         );
-        wait_for(cluster, LATEST.version, 1)
+        wait_for(cluster, LATEST.version, LATEST.feature_level)
     })?;
-    let current = image::version()?;
+    let (current, old_level) = (image::version()?, LATEST.feature_level);
     for (name, spec, level) in [
-        ("upgrade the members", json!({"version": current}), 1),
+        (
+            "upgrade the members",
+            json!({"version": current}),
+            old_level,
+        ),
         (
             "roll the members back",
             json!({"version": LATEST.version}),
-            1,
+            old_level,
         ),
-        ("upgrade them again", json!({"version": current}), 1),
+        ("upgrade them again", json!({"version": current}), old_level),
         (
             "end the rollback window",
             json!({"config": {"rollback-window": "1s"}}),

@@ -1,8 +1,9 @@
-//! `cargo xtask upgrade`: a rolling upgrade from the latest release, and a rolling rollback.
+//! `cargo xtask upgrade`: a rolling upgrade from a release, and a rolling rollback.
 //!
 //! Clients write, watch and renew a lease throughout. The first member stays down until it
 //! needs a snapshot, so that snapshots are sent from old to new and from new to old. A second
-//! upgrade then raises the feature level, after which the old binary must be rejected.
+//! upgrade follows. If this version has a higher feature level, that upgrade raises it, and the old
+//! binary must then be rejected.
 
 mod load;
 
@@ -10,7 +11,7 @@ use crate::client::Client;
 use anyhow::{Context, Result, ensure};
 use load::Load;
 use quorate_support::cluster::{self, Cluster, Server};
-use quorate_support::releases::LATEST;
+use quorate_support::releases::Release;
 use quorate_support::{shell, wait};
 use std::path::Path;
 use std::time::Duration;
@@ -25,8 +26,8 @@ const FLAGS: &[&str] = &[
 const MISSED_WRITES: usize = 700;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub fn run() -> Result<()> {
-    let (old, new) = (LATEST.program()?, cluster::quorate()?);
+pub fn run(release: Release) -> Result<()> {
+    let (old, new) = (release.program()?, cluster::quorate()?);
     let server = Server {
         program: old.clone(),
         more: FLAGS,
@@ -34,6 +35,7 @@ pub fn run() -> Result<()> {
     };
     let mut cluster = Cluster::start(&server, &shell::target().join("upgrade"), BASE_PORT)?;
     let load = Load::new([0, 1, 2].map(|slot| cluster.endpoint(slot)));
+    let mut has_risen = false;
     let rolled = load.during(|| {
         for (program, what) in [(&new.program, "upgraded"), (&old, "rolled back")] {
             for slot in 0..3 {
@@ -47,7 +49,8 @@ pub fn run() -> Result<()> {
             }
             load.compare_hashes()?;
         }
-        upgrade_and_raise(&mut cluster, &load, &new.program)
+        has_risen = upgrade_and_raise(&mut cluster, &load, &new.program, release)?;
+        Ok(())
     });
     for slot in 0..3 {
         let log = cluster.log(slot);
@@ -59,18 +62,21 @@ pub fn run() -> Result<()> {
         );
     }
     rolled?;
-    check_old_binary_is_rejected(&mut cluster, &old, &new.program)?;
+    if has_risen {
+        check_old_binary_is_rejected(&mut cluster, &old, &new.program)?;
+    }
     load.compare_hashes()?;
     println!(
         "upgrade: from {} and back: {} writes kept, no watch gaps, lease alive, hashes equal",
-        LATEST.commit,
+        release.version,
         load.acknowledged()
     );
     Ok(())
 }
 
-/// Checks that the level can rise only when the last member is upgraded, and raises it.
-fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<()> {
+/// Checks that the level can rise only when the last member is upgraded, and raises it. Returns
+/// whether this version has a higher level than the release.
+fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path, old: Release) -> Result<bool> {
     let client = Client {
         program: new.to_path_buf(),
         endpoint: cluster.endpoint(0),
@@ -78,12 +84,21 @@ fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<(
     for slot in 0..3 {
         if slot > 0 {
             let raised = client.json("feature-level raise");
+            let level = client.json("feature-level")?["feature_level"].take();
             ensure!(
-                raised.is_err(),
+                level == old.feature_level,
                 "the feature level rose although a member is old: {raised:?}"
             );
         }
         replace(cluster, load, slot, new, false)?;
+    }
+    let levels = client.json("feature-level")?;
+    let members = levels["members"].as_array().into_iter().flatten();
+    let highest = members
+        .filter_map(|member| member["max_feature_level"].as_u64())
+        .max();
+    if highest.with_context(|| format!("no level in {levels}"))? == old.feature_level {
+        return Ok(false);
     }
     wait::try_until("the rollback window to start", TIMEOUT, || {
         Ok(client.json("feature-level")?["rises_in_seconds"].is_u64())
@@ -101,7 +116,7 @@ fn upgrade_and_raise(cluster: &mut Cluster, load: &Load, new: &Path) -> Result<(
         "upgrade: the feature level rose to {}",
         raised["feature_level"]
     );
-    Ok(())
+    Ok(true)
 }
 
 fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -> Result<()> {

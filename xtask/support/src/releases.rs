@@ -11,21 +11,36 @@ pub struct Release {
     pub commit: &'static str,
     /// The version that its binary reports.
     pub version: &'static str,
-    /// The on-disk format that it writes.
+    /// The highest on-disk format that it writes.
     pub format: u32,
+    /// The highest feature level that it supports.
+    pub feature_level: u64,
+    /// The name of the fixture that its binary wrote.
+    pub fixture: &'static str,
 }
 
 /// Oldest first.
-pub const RELEASES: [Release; 2] = [
+pub const RELEASES: [Release; 3] = [
     Release {
         commit: "f9a231c",
         version: "0.1.0",
         format: 1,
+        feature_level: 1,
+        fixture: "format-1",
     },
     Release {
         commit: "d4e3dd7",
         version: "0.1.0",
         format: 2,
+        feature_level: 1,
+        fixture: "format-2",
+    },
+    Release {
+        commit: "3a10276d",
+        version: "0.1.1",
+        format: 4,
+        feature_level: 3,
+        fixture: "release-0.1.1",
     },
 ];
 
@@ -40,12 +55,11 @@ const UNOPTIMIZED: [(&str, &str); 4] = [
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"),
 ];
 
-/// Finds a release by its commit, for a command-line option.
-pub fn parse(commit: &str) -> Result<Release, String> {
-    let found = RELEASES
-        .into_iter()
-        .find(|release| release.commit == commit);
-    found.ok_or_else(|| format!("use one of {}", RELEASES.map(|it| it.commit).join(", ")))
+/// Finds a release by its commit, or the last one with a version, for a command-line option.
+pub fn parse(name: &str) -> Result<Release, String> {
+    let mut releases = RELEASES.into_iter();
+    let found = releases.rfind(|release| [release.commit, release.version].contains(&name));
+    found.ok_or_else(|| "use a version or a commit from the table in docs/upgrades.md".to_owned())
 }
 
 impl Release {

@@ -266,8 +266,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    quorate.dev/inputs: 972cc6ef17d268d4
-    quorate.dev/rendered: 27b6f63f446f47d5
+    quorate.dev/inputs: 33323e0997846db2
+    quorate.dev/rendered: 765f9a40af0c1adf
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -354,7 +354,7 @@ spec:
         envFrom:
         - configMapRef:
             name: orders-config-44136fa355
-        image: quorate/quorate:0.1.1
+        image: quorate/quorate:0.2.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
