@@ -77,6 +77,7 @@ use crate::failure::Failure;
 use crate::options::Common;
 
 /// After a million keys are deleted and compacted, a member must not go on holding their memory.
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,7 +1,7 @@
 //! `cargo xtask macos`: checks on Linux that the binary compiles for Apple silicon.
 //!
-//! The compiler and its standard library come from conda-forge. Zig compiles the C code of ring and
-//! mimalloc, because it includes the headers of macOS. Linking would need Apple's SDK.
+//! The compiler and its standard library come from conda-forge. Zig compiles the C code of ring,
+//! because it includes the headers of macOS. Linking would need Apple's SDK.
 
 use anyhow::{Context, Result};
 use quorate_support::{conda, shell};
