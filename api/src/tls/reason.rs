@@ -129,6 +129,11 @@ pub(super) fn webpki_error(error: webpki::Error) -> Error {
             "its certificate has a name that the name constraints of its CA forbid; remove that \
              name from `subjectAltName`"
         }
+        W::MalformedDnsIdentifier => {
+            "its CA has name constraints, which cannot be applied to a name in its certificate, \
+             such as a wildcard with one label after the star; use a longer name in \
+             `subjectAltName`"
+        }
         W::UnsupportedCriticalExtension => {
             "its certificate has an unknown extension that is marked `critical`; reissue it \
              without that flag"
@@ -228,7 +233,8 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
         ),
         E::Revoked => (
             Reason::Revoked,
-            "its certificate has been revoked; issue a new one".to_owned(),
+            "its certificate or its intermediate CA has been revoked; compare their serial numbers \
+             with the revocation list, and replace the one that is listed".to_owned(),
         ),
         E::Other(other) if other.0.is::<NotAllowed>() => (Reason::NotAllowed, other.0.to_string()),
         other => (Reason::BadCertificate, explain_unusable(other)),
@@ -241,8 +247,8 @@ fn explain_unusable(error: &CertificateError) -> String {
     match error {
         E::Other(other) if other.0.is::<Unusable>() => return other.0.to_string(),
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
-            "its certificate was issued for another purpose; issue it with \
-             `extendedKeyUsage=serverAuth,clientAuth`"
+            "its certificate or its intermediate CA was issued for another purpose; issue both \
+             with `extendedKeyUsage=serverAuth,clientAuth`"
         }
         E::BadSignature => {
             "its certificate cannot be used, because a signature does not verify. Another CA with \

@@ -64,7 +64,7 @@ fn crates() -> Result<Vec<Component>> {
         if !linked.contains(format!("{name} v{version}").as_str()) {
             continue;
         }
-        let license = field("license").replace('/', " OR ");
+        let license = field("license").replace(" / ", "/").replace('/', " OR ");
         let mut texts = license_texts(&Path::new(&field("manifest_path")).with_file_name(""))?;
         if texts.is_empty() {
             texts.push(stand_in(&license, package).with_context(|| format!("the crate {name}"))?);
