@@ -246,6 +246,11 @@ impl Core {
         self.raft.role() == RoleKind::Leader
     }
 
+    /// Returns whether another member is known to be the leader.
+    pub fn follows(&self) -> bool {
+        !self.leads() && self.raft.leader().is_some()
+    }
+
     pub fn id(&self) -> u64 {
         self.raft.id().0
     }

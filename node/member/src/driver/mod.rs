@@ -113,8 +113,10 @@ pub struct Driver {
     tick_ns: u64,
     /// When the member's own thread wakes by itself.
     owner_due_ns: u64,
-    /// Leadership was handed over because of the disk, and that has not recovered since.
-    trouble_handled: bool,
+    /// When to try again to transfer leadership because of the disk, in ms. It is `None` before the
+    /// first attempt, and `u64::MAX` once another member has led, so that members whose disks are
+    /// all full do not take turns forever.
+    hand_over_again_ms: Option<u64>,
     /// When the log was last seen to wait for room on the disk.
     lacked_room_ms: u64,
     removed_since_ms: Option<u64>,
@@ -161,7 +163,7 @@ impl Driver {
             next_tick_ns: now_ns + tick_ns,
             tick_ns,
             owner_due_ns: 0,
-            trouble_handled: false,
+            hand_over_again_ms: None,
             lacked_room_ms: 0,
             removed_since_ms: None,
             stopping: None,
@@ -321,7 +323,7 @@ impl Driver {
         let (now_ms, is_short) = (self.core.now_ms(), self.shared.volume.is_short());
         let stalled_ms = self.disk.stalled_ms(now_ms);
         if stalled_ms.is_none() && !is_short {
-            self.trouble_handled = false;
+            self.hand_over_again_ms = None;
             return Ok(());
         }
         let (stalled_ms, election_ms) = (stalled_ms.unwrap_or(0), self.core.config().election_ms);
@@ -337,14 +339,26 @@ impl Driver {
             )));
         }
         let in_trouble = is_short || stalled_ms > election_ms;
-        if in_trouble && !self.trouble_handled && self.core.leads() {
+        if self.hand_over_again_ms.is_some() && self.core.follows() {
+            self.hand_over_again_ms = Some(u64::MAX);
+        }
+        let is_due = self
+            .hand_over_again_ms
+            .is_none_or(|due_ms| due_ms <= now_ms);
+        if in_trouble && is_due && self.core.leads() {
             mark!("driver: hands over for its disk");
-            self.trouble_handled = true;
-            tracing::error!(
-                stalled_ms,
-                is_short,
-                "this leader's disk is stalled or nearly full; transferring leadership"
-            );
+            // A transfer is aborted if its target is slow, and this member can be elected again.
+            if self
+                .hand_over_again_ms
+                .replace(now_ms + 10 * election_ms)
+                .is_none()
+            {
+                tracing::error!(
+                    stalled_ms,
+                    is_short,
+                    "this leader's disk is stalled or nearly full; transferring leadership"
+                );
+            }
             self.core.hand_over();
         }
         Ok(())

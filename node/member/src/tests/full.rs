@@ -62,3 +62,20 @@ fn f12_a_leader_whose_disk_is_nearly_full_hands_over_to_one_that_has_room() {
     assert!(cluster.try_put(full, "a", "1"), "it hands writes over");
     assert_eq!(cluster.get(full, "a").as_deref(), Some("1"));
 }
+
+#[test]
+fn a_leader_with_a_full_disk_repeats_a_transfer_that_failed() {
+    let mut cluster = TestCluster::of_static(3);
+    let full = cluster.await_leader();
+    let (behind, other) = ((full + 1) % 3, (full + 2) % 3);
+    cluster.kill(behind);
+    cluster.put(full, "a", "1");
+    cluster.kill(other);
+    fill(&cluster, [full], true);
+    cluster.wait_for("the leader to step down", || {
+        cluster.handle(full).status().leader == 0
+    });
+    // Only the former leader has the last write, so it is elected again.
+    cluster.start(behind);
+    cluster.wait_for("another leader", || cluster.await_leader() == behind);
+}
