@@ -234,7 +234,7 @@ fn explain_certificate(error: &CertificateError) -> HandshakeFailure {
         E::Revoked => (
             Reason::Revoked,
             "its certificate or its intermediate CA has been revoked; compare their serial numbers \
-             with the revocation list, and replace the one that is listed".to_owned(),
+             with the revocation list, and issue a new one".to_owned(),
         ),
         E::Other(other) if other.0.is::<NotAllowed>() => (Reason::NotAllowed, other.0.to_string()),
         other => (Reason::BadCertificate, explain_unusable(other)),
