@@ -23,7 +23,8 @@ It is generated from `operator/src/tests/matrix/rows.rs` by `cargo xtask fix`.
   `QUORATE_PLAN_SEED=7 cargo test -p quorate-operator cluster_converges` or
   `QUORATE_PASS_SEED=7 cargo test -p quorate-operator cluster_on_kubernetes`.
 
-In addition, `operator/src/tests/kubernetes/passes.rs` injects faults into every write and every call of a cluster's lifecycle. The
+With `QUORATE_TEST_EXHAUSTIVE=1`, `operator/src/tests/kubernetes/passes.rs` also injects faults into every write and every call of a
+cluster's lifecycle. Otherwise it uses every fourth one. The
 faults are a crash before or after the effect, a lost reply, 409, 429, 503 after a successful write, and member calls that are
 rejected, delayed or lost.
 

@@ -717,8 +717,8 @@ async fn cluster_survives_a_fault_at_any_write() {
         writes > 30,
         "only {writes} writes: the faults below reach nothing"
     );
-    // A short run gives each write one kind of fault, every kind to every fifth write; a long one
-    // (`cargo xtask nightly`) gives every kind to every write.
+    // Each tested write gets one kind of fault, and a short run tests every fourth write.
+    // `cargo xtask nightly` gives every kind to every write.
     let all = std::env::var_os("QUORATE_ALL_FAULTS").is_some();
     for number in (0..writes).step_by(quorate_support::effort::choose(4, 1)) {
         for (kind, fault) in FAULTS.into_iter().enumerate() {
