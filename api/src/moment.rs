@@ -1,9 +1,10 @@
 //! Parses and formats points in time, such as `90s` (ago) or `2026-01-31T14:30:00Z`.
 //!
-//! Must not know: the current time.
+//! It accepts every form that Quorate and its console print, and those of `date`, Go and HTTP.
 
 use crate::text::excerpt;
 use crate::units::duration_ms;
+use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, civil};
 use std::fmt;
@@ -38,6 +39,14 @@ pub enum NoMoment {
 impl fmt::Display for NoMoment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Unreadable(text) | Self::TooExact(text)) = self;
+        if parse(text.trim(), || TimeZone::UTC, Timestamp::UNIX_EPOCH).is_some() {
+            return write!(
+                f,
+                "{:?} exists twice or not at all in this time zone, because the clocks change then. \
+                 Add an offset, such as +01:00",
+                excerpt(text)
+            );
+        }
         write!(
             f,
             "{:?} is not a point in time. Use an age, such as 90s, 1h30m or 7d, or a timestamp, \
@@ -52,27 +61,95 @@ impl std::error::Error for NoMoment {}
 impl FromStr for Moment {
     type Err = NoMoment;
 
-    /// Parses a duration or a time. A time without a zone is in the zone of this machine.
+    /// Parses a duration or a time. A time without a zone is in the zone of this machine, and one
+    /// without a date is within the last day.
     fn from_str(text: &str) -> Result<Self, NoMoment> {
-        parse(text.trim(), TimeZone::system).ok_or_else(|| NoMoment::Unreadable(text.to_owned()))
+        let parsed = parse(text.trim(), TimeZone::system, Timestamp::now());
+        parsed.ok_or_else(|| NoMoment::Unreadable(text.to_owned()))
     }
 }
 
-fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone) -> Option<Moment> {
+const UNITS: [(&str, &str); 7] = [
+    ("second", "s"),
+    ("sec", "s"),
+    ("minute", "m"),
+    ("min", "m"),
+    ("hour", "h"),
+    ("day", "d"),
+    ("week", "w"),
+];
+const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+/// The forms of `date` and of HTTP, without the weekday and the zone.
+const LAYOUTS: [&str; 4] = [
+    "%b %d %H:%M:%S %Y",
+    "%b %d %I:%M:%S %p %Y",
+    "%d %b %Y %H:%M:%S",
+    "%d %b %Y %I:%M:%S %p",
+];
+
+fn parse(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> Option<Moment> {
+    let abbreviated = UNITS.iter().fold(text.to_owned(), |text, (word, unit)| {
+        text.replace(&format!("{word}s"), unit).replace(word, unit)
+    });
     // A number without a unit is a revision.
-    if let Some(ms) = duration_ms(text.trim_end_matches("ago")).filter(|_| text != "0") {
+    if let Some(ms) = duration_ms(abbreviated.trim_end_matches("ago")).filter(|_| text != "0") {
         return Some(Moment::Ago(ms));
     }
-    let (text, is_utc) = (text.trim_end_matches(" UTC"), text.ends_with(" UTC"));
-    let joined = text.replace(" +", "+").replace(" -", "-");
-    let time = joined.parse::<Timestamp>().ok().or_else(|| {
-        // The parser of civil times would ignore a zone in brackets.
-        let civil: civil::DateTime = joined.parse().ok().filter(|_| !text.contains('['))?;
-        let zone = if is_utc { TimeZone::UTC } else { local_zone() };
-        // When clocks change, a local time exists twice or not at all.
-        zone.to_ambiguous_timestamp(civil).unambiguous().ok()
-    });
-    u64::try_from(time?.as_millisecond()).ok().map(Moment::At)
+    let time = text
+        .parse()
+        .ok()
+        .or_else(|| written(text, local_zone, now))?;
+    u64::try_from(time.as_millisecond()).ok().map(Moment::At)
+}
+
+/// Parses a time whose zone, if it has one, is a separate word.
+fn written(text: &str, local_zone: impl FnOnce() -> TimeZone, now: Timestamp) -> Option<Timestamp> {
+    let words = text
+        .split([' ', ','])
+        .filter(|it| !it.is_empty() && !WEEKDAYS.contains(it));
+    let mut words = Some(Vec::from_iter(words)).filter(|it| !it.is_empty())?;
+    // Go prints the offset twice for a zone without a name.
+    let offsets = Vec::from_iter(words.extract_if(1.., |it| it.starts_with(['+', '-'])));
+    let offset = offsets.first();
+    let is_name = |it: &mut &str| it.len() > 2 && it.bytes().all(|it| it.is_ascii_uppercase());
+    let name = words.extract_if(1.., is_name).next();
+    let (zone, name) = match (offset, name) {
+        (Some(offset), _) => (DateTimeParser::new().parse_time_zone(offset).ok()?, None),
+        (None, Some("UTC" | "GMT")) => (TimeZone::UTC, None),
+        (None, name) => (local_zone(), name),
+    };
+    let rest = words.join(" ");
+    // The parsers of civil times would ignore an offset, and a zone in brackets.
+    let after_date = rest.split_once(':').map_or("", |(_, rest)| rest);
+    if after_date.contains(['[', '+', '-']) || rest.contains('[') {
+        return None;
+    }
+    let of_day = || {
+        let (time, now) = (rest.parse::<civil::Time>().ok()?, zone.to_datetime(now));
+        let date = if time <= now.time() {
+            now.date()
+        } else {
+            now.date().yesterday().ok()?
+        };
+        rest.contains(':').then(|| date.to_datetime(time))
+    };
+    let laid_out = || {
+        LAYOUTS
+            .iter()
+            .find_map(|it| civil::DateTime::strptime(it, &rest).ok())
+    };
+    let is_iso = rest.get(4..5) == Some("-");
+    let civil = match is_iso {
+        true => rest.parse().ok(),
+        false => laid_out().or_else(of_day),
+    };
+    // When clocks change, a local time exists twice or not at all. The zone's name can decide.
+    let found = zone.to_ambiguous_timestamp(civil?);
+    let Some(name) = name else {
+        return found.unambiguous().ok();
+    };
+    let mut both = [found.earlier(), found.later()].into_iter().flatten();
+    both.find(|it| zone.to_offset_info(*it).abbreviation() == name)
 }
 
 /// Milliseconds since 1970 as text, in UTC.
@@ -116,6 +193,7 @@ mod tests {
     #[test]
     fn times_are_accepted_as_tools_print_them() {
         let berlin = || TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let now = Timestamp::from_second(100_000).unwrap();
         for (text, expected) in [
             (&*shown(86_400_123), Some(Moment::At(86_400_123))),
             ("1970-01-02 01:00:00", Some(Moment::At(86_400_000))),
@@ -123,9 +201,36 @@ mod tests {
             ("1970-01-02 02:00:00 +0200", Some(Moment::At(86_400_000))),
             ("1970-01-02", Some(Moment::At(82_800_000))),
             ("1h30m ago", Some(Moment::Ago(5_400_000))),
+            ("25 seconds ago", Some(Moment::Ago(25_000))),
+            ("1 hour 2 min ago", Some(Moment::Ago(3_720_000))),
             ("2026-10-25 02:30:00", None),
+            (
+                "2026-10-25 02:30:00 CET",
+                Some(Moment::At(1_792_891_800_000)),
+            ),
+            ("2026-02-30 02:30:00", None),
+            ("1970-01-02 01:00:00 PST", None),
         ] {
-            assert_eq!(parse(text, berlin), expected, "{text}");
+            assert_eq!(parse(text, berlin, now), expected, "{text}");
+        }
+        for text in [
+            "1970-01-01 16:00:00 -08:00",
+            "1970-01-02 01:00:00 +0100 CET",
+            "1970-01-02 04:00:00 +0400 +04",
+            "1970-01-02 00:00 GMT",
+            "Fri Jan  2 00:00:00 UTC 1970",
+            "Fri Jan  2 01:00:00 AM CET 1970",
+            "Fri, 02 Jan 1970 01:00:00 +0100",
+            "Fri, 02 Jan 1970 00:00:00 GMT",
+            "01:00:00 +01:00",
+            "23:00:00 -01:00",
+            "01:00",
+        ] {
+            assert_eq!(
+                parse(text, berlin, now),
+                Some(Moment::At(86_400_000)),
+                "{text}"
+            );
         }
     }
 

@@ -1,6 +1,7 @@
 //! Opens a backup archive for the commands that read one, and runs their long work.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use indicatif::ProgressBar;
@@ -15,6 +16,7 @@ use crate::input::Interval;
 use crate::interrupt::{self, Stoppable};
 use crate::past::When;
 use crate::progress;
+use crate::text::printable;
 
 /// How to access an archive. A member has the same flags.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +46,8 @@ pub struct AccessArgs {
         hide_env_values = true
     )]
     backup_ca_file: Option<PathBuf>,
-    /// A file of NAME=VALUE lines, or a directory with one file per name.
+    /// A file of NAME=VALUE lines, a provider's credentials file, or a directory with one file per
+    /// name.
     #[arg(
         long,
         value_name = "PATH",
@@ -68,10 +71,25 @@ pub struct AccessArgs {
 impl AccessArgs {
     /// Checks the settings for `url`, which may also be the path of a directory.
     pub fn opener(&self, url: &str) -> Result<Opener, Failure> {
+        Ok(patient(self.location(url, false)?))
+    }
+
+    /// Like [`AccessArgs::opener`], without opening the archive.
+    pub fn location(&self, url: &str, may_be_gone: bool) -> Result<Location, Failure> {
         let url = match url.contains("://") {
             true => url.to_owned(),
             false => {
-                let path = Path::new(url).canonicalize();
+                // A standby resumes even if its archive is gone.
+                let path = Path::new(url);
+                let path = path.canonicalize().or_else(|error| {
+                    let path = std::path::absolute(path)
+                        .ok()
+                        .filter(|_| may_be_gone)
+                        .ok_or(error)?;
+                    let parent = path.parent().and_then(|it| it.canonicalize().ok());
+                    let inside = parent.zip(path.file_name()).map(|(it, name)| it.join(name));
+                    std::io::Result::Ok(inside.unwrap_or(path))
+                });
                 let path = path.map_err(|error| Failure::usage(format!("cannot open the archive {url}: {error}. Give a directory, or a URL such as s3://BUCKET/PATH.")))?;
                 format!("file://{}", path.display())
             }
@@ -89,10 +107,23 @@ impl AccessArgs {
             settings.ambient_credentials = self.backup_ambient_credentials;
         }
         let location = Location::of(&Backup { url, ..settings });
-        Ok(location
-            .map_err(|why| Failure::usage(format!("{why}.")))?
-            .opener())
+        location.map_err(|why| Failure::usage(format!("{why}.")))
     }
+}
+
+/// Returns an opener whose archive repeats a failed download for minutes.
+pub fn patient(location: Location) -> Opener {
+    let opener = location.opener();
+    Arc::new(move || {
+        let mut archive = opener()?;
+        archive.on_retry = Some(|error| {
+            eprintln!(
+                "Warning: {}. Retrying for five minutes.",
+                printable(&error.to_string())
+            );
+        });
+        Ok(archive)
+    })
 }
 
 /// The options of a command that can read the past from an archive instead of the cluster.
@@ -118,6 +149,11 @@ impl ArchiveArgs {
                 .is_some_and(|it| it.ends_with("kept"))
         };
         self.archive.as_ref().is_some_and(|url| !parent(url))
+    }
+
+    /// Returns whether `--archive` is given.
+    pub fn is_given(&self) -> bool {
+        self.archive.is_some()
     }
 
     /// Restores the archive and returns its keys in `interval`, or `None` without `--archive`.
@@ -153,14 +189,19 @@ pub fn selector(when: Option<When>, timeline: Option<String>) -> Selector {
         Some(When::Revision(revision)) => Target::Revision(revision.cast_unsigned()),
         Some(When::Moment(moment)) => Target::Time(moment.unix_ms(now_ms())),
     };
-    Selector { target, timeline }
+    let now_ms = Some(now_ms());
+    Selector {
+        target,
+        timeline,
+        now_ms,
+    }
 }
 
 #[expect(
     clippy::disallowed_methods,
     reason = "an age counts from this machine's time"
 )]
-fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX))
 }

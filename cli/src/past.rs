@@ -5,10 +5,13 @@ use std::str::FromStr;
 use clap::Args;
 use quorate_api::client as api;
 use quorate_api::history::v1::RevisionAtRequest;
-use quorate_api::moment::Moment;
+use quorate_api::moment::{Moment, shown};
 
 use crate::client::Client;
 use crate::failure::Failure;
+
+/// A time that a member has printed can be this far ahead of this machine's clock.
+const LEEWAY_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
 pub enum When {
@@ -20,7 +23,9 @@ impl FromStr for When {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text.parse() {
+        // The console groups the digits of a revision.
+        let is_grouped = text.split(',').skip(1).all(|it| it.len() == 3);
+        match text.replace(',', if is_grouped { "" } else { "," }).parse() {
             Ok(revision @ 1..) => Ok(Self::Revision(revision)),
             _ => text
                 .parse()
@@ -31,6 +36,21 @@ impl FromStr for When {
 }
 
 impl When {
+    /// Rejects a time in the future, which usually has the wrong time zone.
+    pub fn check_is_past(self) -> Result<(), Failure> {
+        let now_ms = crate::archive::now_ms();
+        match self {
+            Self::Moment(Moment::At(unix_ms)) if unix_ms > now_ms + LEEWAY_MS => {
+                Err(Failure::refused(format!(
+                    "{} is in the future. It is now {}. Check the time zone.",
+                    shown(unix_ms),
+                    shown(now_ms)
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The revision that was the newest then.
     pub async fn revision(self, client: &Client) -> Result<i64, Failure> {
         let (unix_ms, ago_ms) = match self {
@@ -41,10 +61,21 @@ impl When {
         };
         let request = RevisionAtRequest { unix_ms, ago_ms };
         let call = async |channel| api::history(channel).revision_at(request).await;
-        Ok(client
+        let found = client
             .read("finding the revision for that time", call)
-            .await?
-            .revision)
+            .await?;
+        // Earlier versions do not return the time. Revision 1 also stands for a compacted one.
+        match (found.unix_ms.max(unix_ms), found.revision) {
+            (0, _) => {}
+            (unix_ms, ..=1) => eprintln!("Reading the state at {}.", shown(unix_ms)),
+            (unix_ms, revision) => {
+                eprintln!(
+                    "Reading the state at {} (revision {revision}).",
+                    shown(unix_ms)
+                );
+            }
+        }
+        Ok(found.revision)
     }
 }
 

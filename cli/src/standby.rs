@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use quorate_backup::restore::{Destination, Observer, Restored, Standby};
+use quorate_backup::store::Location;
 use quorate_backup::{Error, Opener};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -16,25 +17,26 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Returns when the standby has been promoted. Its data is then in `to`.
 pub async fn follow(
-    opener: Opener,
+    location: Location,
     timeline: Option<String>,
     to: Destination,
 ) -> Result<Restored, Failure> {
     let (requests, how) = promotion_requests()?;
-    let first = Opener::clone(&opener);
-    let mut standby = archive::work("Restoring", {
-        let to = to.clone();
-        move |observer| {
-            let archive = first()?;
-            let mut standby = Standby::new(to, archive.url.clone(), timeline);
-            standby.poll(&archive, false, observer).map(|()| standby)
+    let (url, opener) = (location.url().to_owned(), archive::patient(location));
+    let (first, into) = (Opener::clone(&opener), to.clone());
+    let mut standby = archive::work("Restoring", move |observer| {
+        let mut standby = Standby::new(into, url, timeline);
+        match standby.restored() {
+            Some(resumed) => archive::describe("Resumed at", resumed),
+            None => {
+                standby.poll(&first()?, false, observer)?;
+                let restored = standby.restored().into_iter();
+                restored.for_each(|it| archive::describe("Restored", it));
+            }
         }
+        Ok(standby)
     })
     .await?;
-    standby
-        .restored()
-        .iter()
-        .for_each(|it| archive::describe("Restored", it));
     eprintln!("Following the archive. To promote this standby, {how}.");
     archive::blocking(move || {
         until_promoted(&mut standby, &opener, &requests, &how)?;
@@ -42,6 +44,7 @@ pub async fn follow(
         Standby::tidy(&to).map(|()| restored)
     })
     .await
+    .map_err(|it| it.and("The standby's data is kept, and the same command resumes it"))
 }
 
 fn until_promoted(
@@ -55,12 +58,12 @@ fn until_promoted(
     let (mut problem, mut was_warned, mut polls) = (None, false, 0_u32);
     loop {
         let (is_requested, before) = (wait(requests)?, revision(standby));
-        polls = polls.wrapping_add(1);
         let result = opener().and_then(|archive| match is_requested {
             true => standby.catch_up(&archive, observer),
             false => standby.poll(&archive, Standby::is_base_check_due(polls), observer),
         });
         check_interrupt()?;
+        polls = polls.wrapping_add(1);
         let why = result.err().map(|error| error.to_string());
         match (&why, standby.restored().map(|it| it.point)) {
             (None, _) if is_requested => return Ok(()),

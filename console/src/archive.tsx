@@ -10,7 +10,7 @@ import { Fact, Problem } from "./parts";
 import { useRights } from "./rights";
 import { Copy } from "./save";
 
-/** A follower lists the bucket when it is asked, and buckets charge for each listing. */
+/** The leader lists the bucket when it is asked, and buckets charge for each listing. */
 const POLL_MS = 10_000;
 /** The first response can precede that listing, so a few retries come sooner. */
 const RETRY_MS = 1000;
@@ -22,7 +22,6 @@ const NOT_FOUND = 5;
 /** The response of POST /v3/backup/status. */
 interface Archive {
   url?: string;
-  uploads?: boolean;
   health?: string;
   problem?: string;
   timeline?: string;
@@ -129,9 +128,7 @@ function Details({ archive }: { archive: Archive }) {
             </Fact>
             <Fact name="Restorable to">{point(archive.last_unix_ms, archive.last_revision)}</Fact>
             <Fact name="Latest base">{time(archive.base_unix_ms)}</Fact>
-            <Fact name="Lag">
-              {archive.uploads ? duration(int(archive.lag_ms)) : "Known only to the leader"}
-            </Fact>
+            <Fact name="Lag">{archive.health ? duration(int(archive.lag_ms)) : "Unknown"}</Fact>
           </dl>
           <div class="row">
             <h2 class="grows">Restore</h2>

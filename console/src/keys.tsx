@@ -6,7 +6,8 @@ import { type Bytes, typed } from "./bytes";
 import type { Status } from "./cluster";
 import { FolderDetail, KeyDetail } from "./detail";
 import { Editor } from "./editor";
-import { type Int, int } from "./format";
+import { type Int, int, time } from "./format";
+import { momentOf } from "./moment";
 import { Field, fieldsOf, useQuestion } from "./parts";
 import { RecentChanges } from "./recent";
 import { useRights } from "./rights";
@@ -14,33 +15,19 @@ import { type Place, go, keysLink } from "./route";
 import { type Query, Search } from "./search";
 import { Tree } from "./tree";
 
-const UNITS_MS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
-
 /** Outlives the page, so that the tree is as it was left. */
 const openFolders = new Set<Bytes>();
 
-async function revisionOf(moment: string): Promise<number> {
-  if (/^\d+$/.test(moment)) return Number(moment);
-  let agoMs: number | undefined;
-  const rest = moment.replace(/(\d*\.?\d+) ?(ms|[smhdw]) ?/g, (_, amount, unit) => {
-    agoMs = (agoMs ?? 0) + Number(amount) * UNITS_MS[unit];
-    return "";
-  });
-  const ago_ms = agoMs !== undefined && /^(ago)?$/.test(rest) ? Math.max(1, Math.ceil(agoMs)) : 0;
-  const unix_ms = /^\d{4}-/.test(moment)
-    ? Date.parse(
-        moment
-          .replace(" ", "T")
-          .replace(/ ?UTC$/, "Z")
-          .replace(" ", ""),
-      )
-    : NaN;
-  if (!ago_ms && !(unix_ms > 0))
+/** Returns the revision, and the time if one was given. */
+async function pointOf(text: string): Promise<Pick<Place, "rev" | "at">> {
+  if (/^\d+(,\d{3})*$/.test(text)) return { rev: Number(text.replaceAll(",", "")), at: 0 };
+  const request = momentOf(text);
+  if (!request)
     throw new Error(
-      `“${moment}” is not a duration, a time or a revision. Use one of the formats above.`,
+      `“${text}” is not a duration, a time or a revision. Use one of the formats above.`,
     );
-  const request = ago_ms ? { ago_ms } : { unix_ms };
-  return int((await call<{ revision: Int }>("history/revision", request)).revision);
+  const found = await call<{ revision: Int; unix_ms?: Int }>("history/revision", request);
+  return { rev: int(found.revision), at: int(found.unix_ms) };
 }
 
 export function Keys(props: { place: Place; changes: number; status?: Status }) {
@@ -68,13 +55,14 @@ export function Keys(props: { place: Place; changes: number; status?: Status }) 
           name="moment"
         />
       ),
-      act: async ({ moment }) => go({ ...place, rev: await revisionOf(moment.trim()) }),
+      act: async ({ moment }) => go({ ...place, ...(await pointOf(moment.trim())) }),
     });
   return (
     <div class={`keys ${key ? "has-key" : ""}`}>
       {rev > 0 && (
         <p class="note past">
-          You are viewing revision {rev}.{" "}
+          You are viewing revision {rev}
+          {!!place.at && `, which was the latest at ${time(place.at)}`}.{" "}
           <a href={keysLink({ key, folder })}>Return to the latest revision</a>
         </p>
       )}

@@ -9,6 +9,8 @@ export interface Place {
   folder?: Bytes;
   /** 0 is now. */
   rev?: number;
+  /** The time for which `rev` was looked up, in milliseconds since 1970. */
+  at?: number;
 }
 
 export function keysLink(place: Place): string {
@@ -29,8 +31,9 @@ export function useRoute(): [page: string, Place] {
   }, []);
   const field = (name: string) => percentDecoded(hash.match(`[?&]${name}=([^&]*)`)?.[1] ?? "");
   const rev = Math.min(Math.max(0, parseInt(field("rev")) || 0), Number.MAX_SAFE_INTEGER);
+  const at = Math.min(Math.max(0, parseInt(field("at")) || 0), Date.now() + 864e5);
   return [
     hash.match(/^#\/(\w+)/)?.[1] ?? (hash.includes("?") ? "keys" : "overview"),
-    { key: field("key"), folder: field("folder"), rev },
+    { key: field("key"), folder: field("folder"), rev, at },
   ];
 }

@@ -350,9 +350,13 @@ export const withoutUsers = {
     await reader.open(linkTo("a"));
     await reader.shows("now");
     await reader.press("m");
-    await reader.fill("How long ago", new Date(moment).toISOString());
+    await reader.fill("How long ago", "2026-02-30");
+    await reader.press("Enter");
+    await reader.see("is not a duration, a time or a revision");
+    await reader.fill("How long ago", `${new Date(moment).toISOString().slice(11, 19)} UTC`);
     await reader.press("Enter");
     await reader.shows("then");
+    await reader.see("which was the latest at");
   },
 
   async "a link names a key at a revision"({ reader, another, store }) {

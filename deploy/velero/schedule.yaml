@@ -9,11 +9,11 @@ spec:
   schedule: "23 * * * *"
   template:
     includedNamespaces: [data]
-    includedResources: [kvclusters.quorate.dev, secrets]
+    includedResources: [kvclusters.quorate.dev, kvkeyspaces.quorate.dev, secrets, serviceaccounts]
     # The operator's chart installs the CRD.
     includeClusterResources: false
     orLabelSelectors:
-      # The KvCluster, and the Secrets that you created for it.
+      # The KvCluster, its KvKeyspaces, and the Secrets and the ServiceAccount that you created.
       - matchLabels:
           example.com/backup: orders
       # The operator's CAs and certificates. Without them, clients need new certificates.

@@ -31,6 +31,9 @@ const NO_HARD_LINKS: &str = "is on a file system without hard links, which snaps
 /// A file system without hard links is rejected for a new member. Existing data still opens.
 pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
     let (dir, disk) = (&config.data_dir, RealDisk::new(&config.data_dir));
+    if let Some(why) = crate::snapshot::unfinished(dir) {
+        return Err(RunError::Replica(LifecycleError::Failed(why)));
+    }
     // The member reports any error in this step when it opens the directory.
     if disk.create_dir("").is_ok() && lacks_hard_links(dir, |from, to| fs::hard_link(from, to)) {
         if !dir.join(WAL_DIR).exists() {

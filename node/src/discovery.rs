@@ -10,10 +10,10 @@ use quorate_base::env::{Disk, Network};
 use quorate_member::WAL_DIR;
 use quorate_member::peer::url::authority;
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, TYPE};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::error::Error;
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 const RESOLVERS: &str = "/etc/resolv.conf";
@@ -46,6 +46,9 @@ impl Resolver {
                 }
                 Some(_) | None => {}
             }
+        }
+        if servers.is_empty() {
+            servers.push((Ipv4Addr::LOCALHOST, 53).into());
         }
         Self {
             servers,
@@ -125,7 +128,7 @@ fn members(
         "{service}{dash}{}._tcp.{}",
         discovery.name, discovery.domain
     );
-    let mut answer = Err(format!("{RESOLVERS} lists no name server"));
+    let mut answer = Err(String::new());
     for name in resolver.candidates(&name) {
         for server in &resolver.servers {
             answer = answer.or_else(|_| {
@@ -173,10 +176,19 @@ fn targets(
     socket.set_read_timeout(TIMEOUT)?;
     let mut socket = &*socket;
     socket.write_all(&[&u16::try_from(query.len())?.to_be_bytes(), &query[..]].concat())?;
-    let answer = read_message(&mut socket)?;
+    listed_targets(&Packet::parse(&read_message(&mut socket)?)?)
+}
+
+fn listed_targets(answer: &Packet<'_>) -> Result<Vec<String>, Box<dyn Error>> {
+    if !matches!(answer.rcode(), RCODE::NoError | RCODE::NameError) {
+        return Err(format!("the name server responded with {:?}", answer.rcode()).into());
+    }
     let mut targets = Vec::new();
-    for record in Packet::parse(&answer)?.answers {
-        if let RData::SRV(srv) = record.rdata {
+    for record in &answer.answers {
+        if let RData::SRV(srv) = &record.rdata {
+            if srv.target.get_labels().is_empty() {
+                return Err("the SRV record has the target \".\", which means no service".into());
+            }
             let target = format!("{}:{}", srv.target, srv.port);
             authority(&format!("http://{target}"))?;
             targets.push(target);

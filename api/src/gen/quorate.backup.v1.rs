@@ -2,13 +2,17 @@
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WaitRequest {}
+pub struct WaitRequest {
+    /// Also upload a new base, and wait for it.
+    #[prost(bool, tag = "1")]
+    pub new_base: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct State {
     /// The URL of the archive. Empty if this member has no --backup-url.
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
-    /// Whether this member is the leader, which uploads. Only the leader knows the lag.
+    /// Whether this member is the leader, which uploads.
     #[prost(bool, tag = "2")]
     pub uploads: bool,
     #[prost(enumeration = "Health", tag = "3")]
@@ -44,6 +48,10 @@ pub struct State {
     pub prune_problem: ::prost::alloc::string::String,
     #[prost(bool, tag = "14")]
     pub encrypted: bool,
+    /// Whether the health is the leader's, even if a follower responds. Version 0.1.1 leaves this
+    /// unset, and its followers report only their own view.
+    #[prost(bool, tag = "15")]
+    pub from_leader: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepRequest {
@@ -72,7 +80,7 @@ pub struct KeepResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Health {
-    /// The member has not read the archive yet.
+    /// The member has no recent report from the leader.
     Unspecified = 0,
     Ok = 1,
     /// The timeline has no complete base yet, so it cannot be restored.
@@ -83,7 +91,8 @@ pub enum Health {
     Denied = 4,
     /// The bucket does not respond, or responds with another error.
     Unreachable = 5,
-    /// The credentials, the CA or the encryption keys are missing or invalid.
+    /// The credentials, the CA or the encryption keys are missing or invalid, or another cluster
+    /// writes to the same URL.
     Misconfigured = 6,
 }
 impl Health {
@@ -207,8 +216,8 @@ pub mod backup_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Reports the state of the archive. A follower lists the bucket in the background, so its first
-        /// response can have the health UNSPECIFIED.
+        /// Makes the leader check the archive, and returns its report. If that takes more than two
+        /// seconds and there is no recent check, the health is UNSPECIFIED.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,
@@ -230,7 +239,8 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("quorate.backup.v1.Backup", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns when every write that was acknowledged before the call can be restored.
+        /// Returns when a listing shows a complete base, and every log from there to the writes that were
+        /// acknowledged before the call.
         pub async fn wait(
             &mut self,
             request: impl tonic::IntoRequest<super::WaitRequest>,

@@ -12,6 +12,9 @@ pub struct RevisionAtRequest {
 pub struct RevisionAtResponse {
     #[prost(int64, tag = "1")]
     pub revision: i64,
+    /// The moment, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub unix_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangesRequest {
@@ -138,7 +141,8 @@ pub mod history_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The revision that was the newest at a moment: what a read of that time has to name.
+        /// The revision that was the newest at a moment: what a read of that time has to name. It fails
+        /// with OUT_OF_RANGE for a time at which the leader's clock was wrong.
         pub async fn revision_at(
             &mut self,
             request: impl tonic::IntoRequest<super::RevisionAtRequest>,

@@ -15,6 +15,9 @@ pub struct VersionsResponse {
     /// The Quorate version of the member that has responded.
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
+    /// What is wrong with that member's clock or with the stored timestamps. Empty if nothing is.
+    #[prost(string, tag = "5")]
+    pub clock_warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberVersion {

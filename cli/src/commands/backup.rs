@@ -10,19 +10,20 @@ use quorate_api::moment::shown;
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::backup_archive::{self as archive, ListArgs, PruneArgs, VerifyArgs};
+use super::backup_archive::{self as archive, ChooseArgs, ListArgs, PruneArgs, VerifyArgs};
 use crate::client::{Client, needing_root};
 use crate::failure::Failure;
 use crate::login::Channel;
 use crate::options::{Common, Format};
 use crate::output::{Printer, size};
 use crate::progress;
+use crate::text::printable;
 
 /// The default timeout of `wait`, which may have to wait for the first base.
 const WAIT_DEFAULT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(100);
-/// How often `status` asks again while the member is still reading the archive.
-const STATUS_POLLS_MAX: usize = 30;
+/// How often `status` asks while the health is unknown. A member waits two seconds each time.
+const STATUS_POLLS_MAX: usize = 3;
 
 /// Options of `backup`.
 #[derive(Args, Debug)]
@@ -44,9 +45,13 @@ pub struct BackupArgs {
 enum BackupCommand {
     /// Show the health of a cluster's backup, and exit with 1 if it is not OK.
     Status,
-    /// Wait until every acknowledged write is archived.
+    /// Wait until every acknowledged write can be restored.
     #[command(after_help = "The default --timeout is 10 minutes.")]
-    Wait,
+    Wait {
+        /// Also upload a new base, such as after the last one was damaged.
+        #[arg(long)]
+        new_base: bool,
+    },
     /// Upload a snapshot that retention never deletes.
     Keep {
         /// The name of the snapshot. It is restored from the URL ARCHIVE/kept/NAME.
@@ -56,6 +61,8 @@ enum BackupCommand {
     List(ListArgs),
     /// Check an archive by restoring it in $TMPDIR.
     Verify(VerifyArgs),
+    /// Make one of several competing timelines the one that restores use. It deletes nothing.
+    Choose(ChooseArgs),
     /// Delete a timeline or a kept snapshot from an archive.
     Prune(PruneArgs),
 }
@@ -65,9 +72,12 @@ pub async fn run(args: BackupArgs, common: &Common) -> Result<(), Failure> {
     match args.command {
         BackupCommand::List(args) => archive::list(&args, &printer).await,
         BackupCommand::Verify(args) => archive::verify(args, &printer).await,
+        BackupCommand::Choose(args) => archive::choose(args).await,
         BackupCommand::Prune(args) => archive::prune(args).await,
         BackupCommand::Status => status(common, &printer).await.map_err(needing_root),
-        BackupCommand::Wait => wait(common, &printer).await.map_err(needing_root),
+        BackupCommand::Wait { new_base } => {
+            wait(common, new_base, &printer).await.map_err(needing_root)
+        }
         BackupCommand::Keep { name } => keep(common, name, &printer).await.map_err(needing_root),
     }
 }
@@ -93,9 +103,9 @@ async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
             .again()
             .read("reading the backup status", call)
             .await?;
-        // Only the leader knows the lag and the result of the last upload.
+        // A follower of version 0.1.1 does not know the leader's report.
         for endpoint in client.endpoints().as_slice() {
-            if !state.uploads {
+            if !state.uploads && (!state.from_leader || state.health() == Health::Unspecified) {
                 let other = client.again().ask(endpoint, call).await;
                 state = other.ok().filter(|it| it.uploads).unwrap_or(state);
             }
@@ -110,25 +120,28 @@ async fn status(common: &Common, printer: &Printer) -> Result<(), Failure> {
             "continuous backup is off. Set --backup-url, or spec.backup in the KvCluster.",
         ));
     }
-    print(printer, &state)?;
-    if !state.uploads {
-        eprintln!("This is a follower's view. Add the leader to --endpoints to see the lag.");
+    if !state.uploads && !state.from_leader {
+        state.set_health(Health::Unspecified);
+        "this follower does not know the health. Add the leader to --endpoints"
+            .clone_into(&mut state.problem);
     }
+    print(printer, &state)?;
     match state.health() {
         Health::Ok => Ok(()),
-        Health::Unspecified => Err(Failure::refused(
+        Health::Unspecified if state.problem.is_empty() => Err(Failure::refused(
             "the member has not read the archive yet. Try again.",
         )),
         _ => Err(Failure::refused(format!("{}.", state.problem))),
     }
 }
 
-async fn wait(common: &Common, printer: &Printer) -> Result<(), Failure> {
+async fn wait(common: &Common, new_base: bool, printer: &Printer) -> Result<(), Failure> {
     const WHAT: &str = "waiting for the backup";
     let (client, limit) = (Client::new(common)?, common.timeout.unwrap_or(WAIT_DEFAULT));
     let spinner = progress::spinner("Waiting for the upload");
     let channel = client.connect(WHAT).await?;
-    let response = tokio::time::timeout(limit, api::backup(channel).wait(WaitRequest {})).await;
+    let response =
+        tokio::time::timeout(limit, api::backup(channel).wait(WaitRequest { new_base })).await;
     spinner.finish_and_clear();
     let response = response.map_err(|_| {
         Failure::refused(format!(
@@ -136,7 +149,17 @@ async fn wait(common: &Common, printer: &Printer) -> Result<(), Failure> {
         ))
     })?;
     let state = response.map_err(|it| client.refusal(WHAT, &explain(it)))?;
-    print(printer, state.get_ref())
+    let state = state.into_inner();
+    print(printer, &state)?;
+    if !state.problem.is_empty() {
+        eprintln!("Warning: {}.", printable(&state.problem));
+    }
+    match new_base && !state.from_leader {
+        true => Err(Failure::refused(
+            "this server does not support --new-base. Upgrade it.",
+        )),
+        false => Ok(()),
+    }
 }
 
 async fn keep(common: &Common, name: String, printer: &Printer) -> Result<(), Failure> {
@@ -184,9 +207,8 @@ fn print(printer: &Printer, state: &State) -> Result<(), Failure> {
     let text = |it: &str| Some(it.to_owned()).filter(|it| !it.is_empty());
     let time = |unix_ms: u64| (unix_ms > 0 && state.base_unix_ms > 0).then(|| shown(unix_ms));
     let (from, to) = (time(state.first_unix_ms), time(state.last_unix_ms));
-    let lag_seconds = state
-        .uploads
-        .then(|| Duration::from_millis(state.lag_ms).as_secs_f64());
+    let is_known = state.uploads || state.from_leader && state.health() != Health::Unspecified;
+    let lag_seconds = is_known.then(|| Duration::from_millis(state.lag_ms).as_secs_f64());
     let json = json!({
         "url": state.url,
         "health": health,

@@ -1,8 +1,8 @@
-//! `quorate backup list`, `verify` and `prune`, which work on an archive and need no cluster.
+//! `quorate backup list`, `verify`, `choose` and `prune`, which need an archive and no cluster.
 
 use clap::{ArgGroup, Args};
 use quorate_api::moment::shown;
-use quorate_backup::{Catalog, Error, Opener, Point, Timeline, prune, verify};
+use quorate_backup::{ALIVE_MS, Catalog, Error, Opener, Point, Timeline, prune, verify};
 use serde_json::{Value, json};
 
 use crate::archive::{self, AccessArgs, work};
@@ -27,9 +27,23 @@ pub struct VerifyArgs {
     /// Read every object, and compare each base with the one before it plus the logs.
     #[arg(long)]
     deep: bool,
-    /// The start of a timeline's name [default: the one that was written last].
+    /// The start of a timeline's name [default: the one that a restore would use].
     #[arg(long, value_name = "NAME")]
     timeline: Option<String>,
+    #[command(flatten)]
+    archive: ListArgs,
+}
+
+/// Options of `backup choose`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The other timelines stay restorable by name. One that is written again \
+    competes again, so stop its cluster first."
+)]
+pub struct ChooseArgs {
+    /// The start of the name of the timeline to use.
+    #[arg(long, value_name = "NAME")]
+    timeline: String,
     #[command(flatten)]
     archive: ListArgs,
 }
@@ -51,6 +65,9 @@ pub struct PruneArgs {
     /// Do not ask for confirmation.
     #[arg(long, short = 'y')]
     yes: bool,
+    /// Delete the timeline even if its cluster may still be running.
+    #[arg(long, requires = "timeline")]
+    force: bool,
     #[command(flatten)]
     archive: ListArgs,
 }
@@ -94,11 +111,16 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for timeline in &catalog.timelines {
         let name = match printer.format() {
-            Format::Table => short_name(&catalog, timeline),
+            Format::Table => catalog.short_name(timeline.name),
             Format::Simple | Format::Json => timeline.name.to_string(),
         };
         let mut spans = timeline.spans().into_iter().map(|it| (it.from, it.to));
-        rows.push(row(name.clone(), spans.next(), Some(timeline.stored_bytes)));
+        let mut first = row(name.clone(), spans.next(), Some(timeline.stored_bytes));
+        first.extend([
+            state(&catalog, timeline).to_owned(),
+            catalog.describe_origin(timeline),
+        ]);
+        rows.push(first);
         rows.extend(spans.map(|span| row(name.clone(), Some(span), None)));
     }
     for (name, (base, bytes)) in &catalog.kept {
@@ -108,7 +130,17 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
             Some(*bytes),
         ));
     }
-    let heading = ["TIMELINE", "FROM", "TO", "REVISIONS", "SIZE"];
+    let heading = [
+        "TIMELINE",
+        "FROM",
+        "TO",
+        "REVISIONS",
+        "SIZE",
+        "STATE",
+        "ORIGIN",
+    ];
+    rows.iter_mut()
+        .for_each(|it| it.resize(heading.len(), "-".to_owned()));
     printer.records(&heading, rows, &document(&catalog))?;
     warnings(&catalog)
         .iter()
@@ -116,14 +148,12 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the fewest leading fields of a timeline's name that identify it.
-fn short_name(catalog: &Catalog, timeline: &Timeline) -> String {
-    let name = timeline.name.to_string();
-    let mut starts = name.match_indices('-').map(|(at, _)| &name[..at]);
-    starts
-        .find(|it| catalog.find(it).is_ok())
-        .unwrap_or(&name)
-        .to_owned()
+fn state(catalog: &Catalog, timeline: &Timeline) -> &'static str {
+    match catalog.current().len() {
+        _ if catalog.is_replaced(timeline) => "replaced",
+        1 => "current",
+        _ => "competing",
+    }
 }
 
 fn point(point: Point) -> Value {
@@ -137,6 +167,12 @@ fn document(catalog: &Catalog) -> Value {
         json!({
             "name": it.name.to_string(),
             "encrypted": it.name.is_encrypted,
+            "state": state(catalog, it),
+            "origin": it.origin.map(|it| json!({
+                "kind": it.kind.to_string(),
+                "parent": it.parent.map(|it| it.to_string()),
+                "revision": it.parent.and(Some(it.revision)),
+            })),
             "restorable": Vec::from_iter(spans),
             "bases": it.bases.len(),
             "logs": it.logs.len(),
@@ -150,10 +186,24 @@ fn document(catalog: &Catalog) -> Value {
 
 fn warnings(catalog: &Catalog) -> Vec<String> {
     let (mut warnings, mut previous) = (Vec::new(), None::<(&Timeline, Point)>);
+    let missing = catalog.missing_kept.iter();
+    warnings.extend(missing.map(|it| format!("a kept snapshot lacks {it:?}")));
+    if catalog.current().len() > 1 {
+        warnings.push(
+            "several timelines compete, so a restore needs --timeline. To settle that, run \
+             `quorate backup choose`"
+                .to_owned(),
+        );
+    }
     for timeline in &catalog.timelines {
-        let (name, spans) = (short_name(catalog, timeline), timeline.spans());
+        let (name, spans) = (catalog.short_name(timeline.name), timeline.spans());
         let misnamed = timeline.misnamed.iter();
         warnings.extend(misnamed.map(|it| format!("{it:?} has an invalid name and is ignored")));
+        let broken = timeline.broken.iter();
+        warnings.extend(broken.map(|(base, part)| format!("the base of {} lacks {part}", base.at)));
+        warnings.extend(catalog.last_dated(timeline, archive::now_ms()).map(|last| {
+            format!("the times of timeline {name} are wrong after {last}, so use revisions there")
+        }));
         let Some(last) = spans.last() else {
             warnings.push(format!(
                 "timeline {name} has no complete base, so it cannot be restored"
@@ -208,6 +258,26 @@ pub async fn verify(args: VerifyArgs, printer: &Printer) -> Result<(), Failure> 
     printer.records(&heading, vec![row.into()], &json)
 }
 
+pub async fn choose(args: ChooseArgs) -> Result<(), Failure> {
+    let (opener, catalog) = args.archive.catalog().await?;
+    let chosen = catalog.find(&args.timeline)?.name;
+    let revision = catalog.get(chosen).map_or(0, Timeline::highest_revision);
+    for other in catalog
+        .current()
+        .iter()
+        .filter(|it| it.highest_revision() > revision)
+    {
+        eprintln!(
+            "Warning: timeline {} reaches revision {}, and the chosen one only {revision}.",
+            other.name,
+            other.highest_revision()
+        );
+    }
+    archive::blocking(move || opener()?.choose(&catalog, chosen)).await?;
+    eprintln!("Restores now use timeline {chosen}. The others stay restorable with --timeline.");
+    Ok(())
+}
+
 pub async fn prune(args: PruneArgs) -> Result<(), Failure> {
     let (opener, catalog) = args.archive.catalog().await?;
     let timeline = args
@@ -215,6 +285,16 @@ pub async fn prune(args: PruneArgs) -> Result<(), Failure> {
         .as_deref()
         .map(|it| catalog.find(it))
         .transpose()?;
+    if let Some(live) = timeline.filter(|_| !args.force)
+        && live.extent().1 + ALIVE_MS > archive::now_ms()
+    {
+        return Err(Failure::refused(format!(
+            "timeline {} was written at {}, so its cluster may still be running. To delete it \
+             anyway, add --force.",
+            live.name,
+            shown(live.extent().1)
+        )));
+    }
     let (timeline, kept) = (timeline.map(|it| it.name), args.kept.unwrap_or_default());
     let what = timeline.map_or(format!("the kept snapshot {kept:?}"), |it| {
         format!("timeline {it}")

@@ -4,6 +4,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::Args;
+use quorate_api::client as api;
+use quorate_api::inspect::v1::RightsRequest;
+use tonic::{Code, Response};
 
 use super::history;
 use crate::archive::ArchiveArgs;
@@ -131,6 +134,10 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
             "--archive needs --to, the time or revision to revert to.",
         ));
     }
+    args.to.map_or(Ok(()), When::check_is_past)?;
+    if args.archive.is_given() {
+        reject_tenant(&client).await?;
+    }
     let (then, now) = match args.archive.scan(&interval, args.to).await? {
         Some(then) => (then, Scan::new(&client, &interval, 0).await?),
         None => states(&client, &interval, args.to, None)
@@ -160,6 +167,24 @@ pub async fn revert(args: RevertArgs, common: &Common) -> Result<(), Failure> {
         counted(all.len(), "key")
     );
     Ok(())
+}
+
+/// A tenant's keys have no prefix in the cluster's responses, but they have one in the archive.
+async fn reject_tenant(client: &Client) -> Result<(), Failure> {
+    // Only the client of a keyspace is denied this call.
+    let call = async |channel| match api::inspect(channel).rights(RightsRequest {}).await {
+        Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unimplemented) => {
+            Ok(Response::new(status.code() == Code::PermissionDenied))
+        }
+        result => result.map(|it| it.map(|_| false)),
+    };
+    match client.again().read("checking the login", call).await? {
+        false => Ok(()),
+        true => Err(Failure::refused(
+            "--archive cannot be used by the client of a keyspace. Log in as root, and put \
+             keyspaces/NAME/ before the key.",
+        )),
+    }
 }
 
 fn suggest_archive(failure: Failure) -> Failure {

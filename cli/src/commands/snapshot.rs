@@ -5,7 +5,7 @@ use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args, Subcommand};
 use quorate_api::client as api;
 use quorate_api::etcdserverpb::SnapshotRequest;
-use quorate_backup::restore::{self, BUMP_DEFAULT};
+use quorate_backup::restore::{self, BUMP_DEFAULT, Restored};
 use quorate_backup::{Opener, Scratch};
 use quorate_node::snapshot::{BUMP_MAX, Snapshot, Staging, Summary};
 use quorate_node::{NodeConfig, flags};
@@ -136,13 +136,14 @@ struct RestoreArgs {
     /// etcdutl's tuning of bbolt, which is accepted with a warning.
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
-    /// The revision, age (15m, 2d) or RFC 3339 time to restore from an archive [default: its end].
+    /// The revision, age (15m, 2d) or time to restore from an archive [default: its end].
     #[arg(long, value_name = "WHEN")]
     at: Option<When>,
     /// The start of a timeline's name, if several timelines of the archive have that point.
     #[arg(long, value_name = "NAME")]
     timeline: Option<String>,
-    /// Keep restoring new changes as a standby, until Enter or SIGUSR1 promotes it.
+    /// Keep restoring new changes as a standby, until Enter or SIGUSR1 promotes it. The same
+    /// command resumes a standby that was stopped.
     #[arg(long, conflicts_with = "at")]
     follow: bool,
     #[command(flatten)]
@@ -158,6 +159,7 @@ enum Found {
 
 pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Table);
+    let mut file_bytes = None;
     let summary = match args.command {
         SnapshotCommand::Save { file } => {
             let replaces = file.exists();
@@ -176,6 +178,7 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         }
         SnapshotCommand::Status(source) => match source.find().await? {
             Found::File(file, _scratch) => source.read(&file, "Reading", |it| {
+                file_bytes = file.metadata().ok().map(|it| it.len());
                 it.summary().map_err(|error| failed(&source.file, &error))
             })?,
             Found::Archive(_) => {
@@ -199,8 +202,12 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
         leases,
         users,
     } = summary;
-    let json =
+    let mut json =
         json!({"revision": revision, "hash": hash, "keys": keys, "leases": leases, "users": users});
+    // Scripts for etcdutl read these names.
+    if let Some(bytes) = file_bytes {
+        (json["totalKey"], json["totalSize"]) = (keys.into(), bytes.into());
+    }
     let heading = ["REVISION", "HASH", "KEYS", "LEASES", "USERS"];
     let row = heading.map(|name| json[name.to_lowercase()].to_string());
     printer.records(&heading, vec![row.into()], &json)
@@ -220,7 +227,13 @@ impl Source {
         let opener = self.access.opener(&url)?;
         archive::work("Downloading", move |observer| {
             let archive = opener()?;
-            let Some(bytes) = archive.file_bytes()? else {
+            // The credentials may cover only the archive's path, or only the file.
+            let bytes = match archive.has_objects() {
+                Ok(true) => None,
+                Ok(false) => archive.file_bytes()?,
+                Err(error) => Some(archive.file_bytes().ok().flatten().ok_or(error)?),
+            };
+            let Some(bytes) = bytes else {
                 return Ok(Found::Archive(opener));
             };
             let (scratch, name) = (archive::scratch()?, "snapshot.db");
@@ -256,11 +269,15 @@ impl Source {
     }
 
     /// Creates the temporary directories of a restore, which an interrupt deletes too.
-    fn stage(&self, member: &NodeConfig) -> Result<Staging, Failure> {
+    fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
         // A signal must not end the process before the directories are registered.
         let stoppable = Stoppable::begin()?;
-        let staging = Staging::new(member).map_err(|error| failed(&self.file, &error))?;
-        staging.temporary_dirs().for_each(interrupt::remove_on_exit);
+        let staging =
+            Staging::new(member, is_standby).map_err(|error| failed(&self.file, &error))?;
+        staging
+            .temporary_dirs()
+            .iter()
+            .for_each(|it| interrupt::remove_on_exit(it));
         drop(stoppable);
         archive::check_interrupt()?;
         Ok(staging)
@@ -270,6 +287,16 @@ impl Source {
 impl RestoreArgs {
     async fn restore(self) -> Result<Summary, Failure> {
         let (member, source) = (self.member()?, &self.source);
+        // A standby resumes even if its archive is gone, so that is not looked for.
+        if self.follow && !source.file.is_file() && !source.skip_hash_check {
+            let location = source
+                .access
+                .location(&source.file.to_string_lossy(), true)?;
+            let staging = source.stage(&member, true)?;
+            let to = staging.destination().clone();
+            let restored = standby::follow(location, self.timeline.clone(), to).await?;
+            return self.finish(staging, &restored);
+        }
         let opener = match source.find().await? {
             Found::File(file, _scratch)
                 if self.at.is_some() || self.timeline.is_some() || self.follow =>
@@ -282,7 +309,7 @@ impl RestoreArgs {
             }
             Found::File(file, _scratch) => {
                 return source.read(&file, "Restoring", |it| {
-                    let restored = it.restore_in(source.stage(&member)?, self.bump_revision);
+                    let restored = it.restore_in(source.stage(&member, false)?, self.bump_revision);
                     restored.map_err(|error| failed(&source.file, &error))
                 });
             }
@@ -293,23 +320,22 @@ impl RestoreArgs {
             }
             Found::Archive(opener) => opener,
         };
-        let staging = source.stage(&member)?;
+        let staging = source.stage(&member, false)?;
         let to = staging.destination().clone();
-        let restored = if self.follow {
-            standby::follow(opener, self.timeline, to).await?
-        } else {
-            let wanted = archive::selector(self.at, self.timeline);
-            let job = move |observer: restore::Observer<'_>| {
-                restore::restore(&opener()?, &wanted, &to, observer)
-            };
-            archive::work("Restoring", job).await?
+        let wanted = archive::selector(self.at, self.timeline.clone());
+        let job = move |observer: restore::Observer<'_>| {
+            restore::restore(&opener()?, &wanted, &to, observer)
         };
+        self.finish(staging, &archive::work("Restoring", job).await?)
+    }
+
+    fn finish(&self, staging: Staging, restored: &Restored) -> Result<Summary, Failure> {
         let spinner = progress::spinner("Creating the member");
-        let (position, bump) = (restored.point.position, restored.bump(self.bump_revision));
-        let summary = staging.finish(&position.to_string(), bump);
+        let position = restored.point.position.to_string();
+        let summary = staging.finish(&position, |_| restored.handover(self.bump_revision));
         spinner.finish_and_clear();
-        let summary = summary.map_err(|error| failed(&source.file, &error))?;
-        archive::describe(if self.follow { "Promoted" } else { "Restored" }, &restored);
+        let summary = summary.map_err(|error| failed(&self.source.file, &error))?;
+        archive::describe(if self.follow { "Promoted" } else { "Restored" }, restored);
         Ok(summary)
     }
 

@@ -12,6 +12,7 @@ use crate::endpoints::{Endpoint, Endpoints};
 use crate::failure::Failure;
 use crate::options::{Common, Format};
 use crate::output::{self, Printer, Table, header, hex, size};
+use crate::text::printable;
 
 use super::{feature_level, member};
 
@@ -46,6 +47,11 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
         answers.push((endpoint.clone(), report(&client, endpoint).await));
     }
     print(&Printer::new(common, Format::Table), &answers)?;
+    for (endpoint, answer) in &answers {
+        if let Some(warning) = answer.as_ref().ok().and_then(Report::clock_warning) {
+            eprintln!("Warning: {endpoint}: {}.", printable(warning));
+        }
+    }
     let known = answers
         .iter()
         .filter_map(|(_, it)| it.as_ref().ok()?.release.as_ref());
@@ -81,6 +87,12 @@ struct Report {
     status: StatusResponse,
     /// etcd and Quorate 0.1.0 do not report this.
     release: Option<VersionsResponse>,
+}
+
+impl Report {
+    fn clock_warning(&self) -> Option<&str> {
+        Some(&*self.release.as_ref()?.clock_warning).filter(|it| !it.is_empty())
+    }
 }
 
 async fn report(client: &Client, endpoint: &Endpoint) -> Result<Report, Status> {
@@ -187,7 +199,7 @@ fn role(status: &StatusResponse, own: u64) -> &'static str {
 
 fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
     match answer {
-        Ok(Report { status, release }) => json!({
+        Ok(report @ Report { status, release }) => json!({
             "endpoint": endpoint.to_string(),
             "header": header(status.header.as_ref()),
             "version": status.version,
@@ -201,6 +213,7 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "db_size_bytes": status.db_size,
             "db_size_in_use_bytes": status.db_size_in_use,
             "errors": status.errors,
+            "clock_warning": report.clock_warning(),
         }),
         Err(error) => json!({
             "endpoint": endpoint.to_string(),

@@ -292,9 +292,9 @@
         - text: Correct the credentials, or allow them to list, read, write and delete objects. Members load a changed Secret without a restart.
     - reasons: [Misconfigured]
       kind: Problem
-      meaning: A Secret that `spec.backup` names is missing or invalid, or the directory of a `file://` URL cannot be used. The members keep serving.
+      meaning: A Secret that `spec.backup` names is missing or invalid, or the directory of a `file://` URL cannot be used. Or another cluster has written to the same URL. The members keep serving.
       remedies:
-        - text: Create or correct the Secret or volume for the file that the message names. Members load a changed Secret within two minutes.
+        - text: Correct the Secret or volume for the file that the message names, or [settle competing timelines](restore.md#timelines). Members load a changed Secret within two minutes.
     - reasons: [VerifyFailed]
       kind: Problem
       meaning: The last scheduled trial restore has failed, or the operator may not read its CronJob. The next successful run clears this reason.
@@ -337,7 +337,7 @@
           commands: ["kubectl quorate promote {name} {-n}"]
     - reasons: [StandbyBehind]
       kind: Problem
-      meaning: A standby has data, but cannot apply new changes. `status.restore` shows the revision and the time of its data.
+      meaning: A standby has data, but cannot apply new changes, or the archive has a newer timeline that it does not follow. `status.restore` shows the revision and the time of its data.
       remedies:
         - text: Fix the cause that the message names. If the bucket is lost and you must fail over, promote the standby with the data that it has.
           commands: ["kubectl quorate promote {name} {-n} --force"]

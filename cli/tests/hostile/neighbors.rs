@@ -230,7 +230,10 @@ fn stalled_watchers_are_evicted_over_http_1_too() {
         ]
         .concat(),
     ];
-    for request in requests {
+    for request in requests
+        .into_iter()
+        .take(quorate_support::effort::choose(1, 3))
+    {
         let member = Member::with_a_key();
         fill(&member, 20, &vec![b'x'; MB]);
         survives(&member, || {

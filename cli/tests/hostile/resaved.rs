@@ -263,7 +263,16 @@ fn printed_times_and_lock_keys_are_accepted_again() {
             b"",
         )
     };
-    assert_eq!(Vec::from_iter(times.map(read)), ["later", "kept"]);
+    let value = |printed: String| {
+        printed
+            .split("Reading the state at")
+            .next()
+            .map(str::to_owned)
+    };
+    assert_eq!(
+        Vec::from_iter(times.map(read).filter_map(value)),
+        ["later", "kept"]
+    );
     let key = run(&member, r"lock DOM\job -- printenv QUORATE_LOCK_KEY", b"");
     assert!(key.starts_with(r"DOM\job/"), "{key}");
 }

@@ -156,6 +156,11 @@ fn a_cluster_of_release_0_1_1_opens_in_full() {
 }
 
 #[test]
+fn a_cluster_of_format_5_opens_in_full() {
+    cluster_opens_in_full("format-5");
+}
+
+#[test]
 fn the_current_format_has_a_fixture() {
     assert!(
         fixtures::ALL

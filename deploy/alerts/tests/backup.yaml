@@ -296,3 +296,25 @@ tests:
         eval_time: 17m
         exp_samples:
           - {labels: '{alertname="QuorateNoLeader", cluster="orders"}', value: 1}
+  - name: an unhealthy backup and a wrong clock fire when they last
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_has_leader{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x180'
+      - series: 'quorate_backup_interval_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '5x180'
+      - series: 'quorate_backup_healthy{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1x9 0x29 1x19 0x120'
+      - series: 'quorate_clock_skew_seconds{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0x9 -3600x1 0x47 -3600x120'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 1h
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - labels: '{alertname="QuorateBackupUnhealthy", cluster="orders"}'
+            value: 1
+          - labels: '{alertname="QuorateClockWrong", cluster="orders"}'
+            value: 1

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 77007506b5771f21. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 25cca1e36dea44e9. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -260,6 +260,22 @@ spec:
           severity: warning
     - name: quorate-resources
       rules:
+      - alert: QuorateClockWrong
+        annotations:
+          description: Its machine's clock differs from the other members', or the last
+            revision is dated in the future. Reads and restores by time may be rejected.
+          runbook_url: docs/runbook.md#quorateclockwrong
+          summary: The time on member {{ $labels.pod }} of {{ $labels.namespace }}/{{
+            $labels.cluster }} is off by {{ $value | humanizeDuration }}.
+        expr: |
+          max by (namespace, cluster, pod) (
+            abs(quorate_clock_skew_seconds{job="quorate-member"}) > 0
+              or
+            quorate_clock_timestamp_lead_seconds{job="quorate-member"} > 0
+          )
+        for: 15m
+        labels:
+          severity: warning
       - alert: QuorateDiskSlow
         annotations:
           description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration
@@ -367,6 +383,21 @@ spec:
           severity: warning
     - name: quorate-backup
       rules:
+      - alert: QuorateBackupUnhealthy
+        annotations:
+          description: A restore may fail or need a choice of timeline, for example because
+            another cluster uses the same URL. Run `quorate backup status` to see the
+            cause.
+          runbook_url: docs/runbook.md#quoratebackupunhealthy
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not
+            been healthy for one hour.
+        expr: |
+          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[5m])) == 0
+            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
+            and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
+        for: 1h
+        labels:
+          severity: warning
       - alert: QuorateBackupLagging
         annotations:
           description: Recent writes are not in the archive, and a restore would lose

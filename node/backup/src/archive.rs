@@ -1,8 +1,10 @@
 //! Reads and writes the objects of one archive, and turns failures into errors that name them.
 
+use crate::catalog::Catalog;
 use crate::envelope::{self, Rejected};
 use crate::error::Error;
 use crate::keys::Keys;
+use crate::names::TimelineName;
 use bytes::Bytes;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::{Bucket, BucketError, Object, Rng};
@@ -23,6 +25,8 @@ pub struct Archive {
     pub url: String,
     /// Set if the user's URL names a kept snapshot of this archive.
     pub kept: Option<String>,
+    /// If set, a download that fails is repeated for minutes. This is told when that starts.
+    pub on_retry: Option<fn(&Error)>,
     pub(crate) keys: Keys,
     bucket: Arc<dyn Bucket>,
     metrics: Option<Arc<Metrics>>,
@@ -34,6 +38,7 @@ impl Archive {
         Self {
             url,
             kept: None,
+            on_retry: None,
             keys,
             bucket,
             metrics: None,
@@ -69,6 +74,21 @@ impl Archive {
 
     pub(crate) fn put(&self, name: &str, sealed: Bytes) -> Result<(), Error> {
         self.called("put", "write", name, self.bucket.put(name, sealed))
+    }
+
+    /// Writes an object whose name is all that matters.
+    pub(crate) fn put_empty(&self, name: &str, rng: &Mutex<Box<dyn Rng>>) -> Result<(), Error> {
+        self.put(name, self.seal(name, &[], rng))
+    }
+
+    /// Records that `chosen` replaces every other timeline, until one of them is written again.
+    pub fn choose(&self, catalog: &Catalog, chosen: TimelineName) -> Result<(), Error> {
+        for other in catalog.timelines.iter().filter(|it| it.name != chosen) {
+            let name = catalog.claim(other).name(&chosen.to_string());
+            let empty = envelope::seal(&name, &[], &Keys::default(), [0; 32]);
+            self.put(&name, empty.into())?;
+        }
+        Ok(())
     }
 
     /// Reads an object and checks it.
@@ -114,10 +134,32 @@ impl Archive {
         Ok(objects)
     }
 
+    /// Returns whether a listing shows the object.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let listed = self.list(folder, None, None);
+        listed.is_ok_and(|all| all.iter().any(|it| it.name == name))
+    }
+
     pub(crate) fn children(&self) -> Result<Vec<String>, Error> {
         let mut names = self.called("list", "list", "", self.bucket.children())?;
         names.sort();
         Ok(names)
+    }
+
+    /// Returns whether the URL has anything below it. Unlike [`Archive::file_bytes`], this needs no
+    /// permission outside the archive's path.
+    pub fn has_objects(&self) -> Result<bool, Error> {
+        Ok(!self.children()?.is_empty())
+    }
+
+    /// Returns the names of the timelines, oldest first.
+    pub(crate) fn timelines(&self) -> Result<Vec<TimelineName>, Error> {
+        let children = self.children()?;
+        Ok(children
+            .iter()
+            .filter_map(|it| TimelineName::parse(it))
+            .collect())
     }
 
     /// Deletes objects in batches, and calls `deleted` with the size of each batch.

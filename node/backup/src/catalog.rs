@@ -2,18 +2,22 @@
 
 use crate::archive::Archive;
 use crate::error::Error;
-use crate::names::{Base, KEPT, Log, Point, Position, TimelineName};
+use crate::lineage::{Claim, Origin};
+use crate::names::{Base, KEPT, Log, Point, Position, TimelineName, base_of_part};
 use quorate_base::env::Object;
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The listing of an archive.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
-    /// The timelines that have objects, oldest first.
+    /// The timelines that have logs or bases, oldest first.
     pub timelines: Vec<Timeline>,
+    /// The timelines that have neither yet.
+    pub(crate) unstarted: Vec<Timeline>,
     /// The complete kept snapshots by name, each with its stored size.
     pub kept: BTreeMap<String, (Base, u64)>,
+    /// For each kept snapshot that cannot be restored, a part that it lacks.
+    pub missing_kept: Vec<String>,
     /// Other names directly below the URL.
     pub others: Vec<String>,
 }
@@ -27,10 +31,14 @@ pub struct Timeline {
     pub bases: Vec<Base>,
     /// Its logs, including side branches, in the order of their ends.
     pub logs: Vec<Log>,
-    /// Objects that look like logs or bases, but whose names are invalid.
+    /// Objects that look like logs or bases, but are empty or have invalid names.
     pub misnamed: Vec<String>,
-    /// The times of its first and last write, by the bucket's clock.
-    pub written_ms: RangeInclusive<u64>,
+    /// The bases that cannot be used, each with the name of a part that it lacks.
+    pub broken: Vec<(Base, String)>,
+    /// Where it comes from. Version 0.1.1 does not record that.
+    pub origin: Option<Origin>,
+    /// The timelines that it has replaced.
+    pub claims: Vec<Claim>,
     /// The stored size of all its objects.
     pub stored_bytes: u64,
 }
@@ -50,16 +58,82 @@ impl Catalog {
         let mut catalog = Self::default();
         for child in archive.children()? {
             if let Some(name) = TimelineName::parse(&child) {
-                let objects = archive.list(&child, None, None)?;
-                let timeline = (!objects.is_empty()).then(|| Timeline::of(name, &objects));
-                catalog.timelines.extend(timeline);
+                catalog.add(Timeline::of(name, &archive.list(&child, None, None)?));
             } else if child == KEPT {
-                catalog.kept = kept(&archive.list(KEPT, None, None)?);
+                catalog.kept = kept(&archive.list(KEPT, None, None)?, &mut catalog.missing_kept);
             } else if !child.starts_with('.') && child != "lost+found" {
                 catalog.others.push(child);
             }
         }
         Ok(catalog)
+    }
+
+    /// Lists only as much of each timeline as the lineage needs, which is usually a page of each
+    /// folder. A leader passes `is_own`, and gets its timelines from their newest complete base on.
+    /// It also gets the end of every other, because it may claim them.
+    pub(crate) fn read_ends(
+        archive: &Archive,
+        is_own: Option<&dyn Fn(TimelineName) -> bool>,
+    ) -> Result<Self, Error> {
+        let (mut catalog, mut claimed) = (Self::default(), BTreeMap::new());
+        let names = archive.timelines()?;
+        // Claims are on earlier timelines, unless an administrator has made them.
+        for name in names.iter().rev().copied() {
+            let objects = archive.list(&format!("{name}/lineage"), None, None)?;
+            let timeline = Timeline::of(name, &objects);
+            for Claim { other, index, .. } in &timeline.claims {
+                claimed.entry(*other).or_insert(*index);
+            }
+            catalog.unstarted.push(timeline);
+        }
+        for stated in std::mem::take(&mut catalog.unstarted).into_iter().rev() {
+            let name = stated.name;
+            let mut timeline = match is_own.is_some_and(|it| it(name)) {
+                true => Timeline::list_end(archive, name, None)?,
+                false => {
+                    let is_newest = is_own.is_none() && names.last() == Some(&name);
+                    Timeline::list_tail(archive, name, claimed.get(&name).copied(), is_newest)?
+                }
+            };
+            (timeline.origin, timeline.claims) = (stated.origin, stated.claims);
+            catalog.add(timeline);
+        }
+        Ok(catalog)
+    }
+
+    pub(crate) fn add(&mut self, timeline: Timeline) {
+        let has_data =
+            timeline.logs.len() + timeline.all_bases().count() + timeline.misnamed.len() > 0;
+        match has_data {
+            true => self.timelines.push(timeline),
+            false => self.unstarted.push(timeline),
+        }
+    }
+
+    /// Returns the timeline with this name.
+    pub fn get(&self, name: TimelineName) -> Option<&Timeline> {
+        self.timelines.iter().find(|it| it.name == name)
+    }
+
+    /// Like [`Catalog::get`], but also for a timeline that has only its lineage.
+    pub(crate) fn lineage_of(&self, name: TimelineName) -> Option<&Timeline> {
+        self.get(name)
+            .or(self.unstarted.iter().find(|it| it.name == name))
+    }
+
+    pub(crate) fn newest(&self) -> Option<TimelineName> {
+        self.timelines.last().map(|it| it.name)
+    }
+
+    /// Returns the fewest leading fields of a timeline's name that identify it.
+    pub fn short_name(&self, timeline: TimelineName) -> String {
+        let name = timeline.to_string();
+        let is_unique = |start: &&str| {
+            let mut others = self.timelines.iter().filter(|it| it.name != timeline);
+            !others.any(|it| it.name.to_string().starts_with(start))
+        };
+        let mut starts = name.match_indices('-').map(|(at, _)| &name[..at]);
+        starts.find(is_unique).unwrap_or(&name).to_owned()
     }
 
     /// Returns the highest revision that any cluster has archived here.
@@ -86,7 +160,7 @@ impl Catalog {
     }
 }
 
-fn kept(objects: &[Object]) -> BTreeMap<String, (Base, u64)> {
+fn kept(objects: &[Object], missing: &mut Vec<String>) -> BTreeMap<String, (Base, u64)> {
     let folder_of = |object: &Object| object.name.split('/').nth(1).map(str::to_owned);
     let mut kept = BTreeMap::new();
     for objects in objects.chunk_by(|a, b| folder_of(a) == folder_of(b)) {
@@ -94,44 +168,120 @@ fn kept(objects: &[Object]) -> BTreeMap<String, (Base, u64)> {
         let folder = format!("{KEPT}/{name}");
         let base = objects.iter().find_map(|it| Base::parse(&folder, &it.name));
         let stored_bytes = objects.iter().map(|it| it.bytes).sum();
+        let names = objects.iter().map(|it| it.name.as_str());
+        let parts =
+            Vec::from_iter(names.filter(|it| base_of_part(&folder, it) == base.map(|it| it.id)));
+        missing.extend(base.and_then(|it| missing_part(&folder, &it, &parts)));
         kept.extend(base.map(|base| (name, (base, stored_bytes))));
     }
     kept
 }
 
+/// Returns a part that a base lacks. Version 0.1.1 writes no count, so its last part can be missing
+/// unnoticed.
+fn missing_part(folder: &str, base: &Base, parts: &[&str]) -> Option<String> {
+    let count = parts
+        .iter()
+        .find_map(|it| it.rsplit_once("/count-")?.1.parse().ok());
+    let numbers = parts
+        .iter()
+        .filter_map(|it| it.rsplit('/').next()?.parse().ok());
+    let numbers: BTreeSet<u32> = numbers.collect();
+    let last = count.map_or(numbers.last().copied(), |it: u32| it.checked_sub(1));
+    let missing = (0..=last.unwrap_or(0)).find(|it| !numbers.contains(it));
+    missing.map(|number| base.part(folder, number))
+}
+
 impl Timeline {
+    /// Sorts the objects of a listing. A base counts as complete if its parts are among them.
     pub(crate) fn of(name: TimelineName, objects: &[Object]) -> Self {
         let folder = name.to_string();
-        let times = || objects.iter().map(|it| it.modified_ms);
         let mut timeline = Self {
             name,
             bases: Vec::new(),
             logs: Vec::new(),
             misnamed: Vec::new(),
-            written_ms: times().min().unwrap_or(0)..=times().max().unwrap_or(0),
+            broken: Vec::new(),
+            origin: None,
+            claims: Vec::new(),
             stored_bytes: objects.iter().map(|it| it.bytes).sum(),
         };
-        for Object { name, .. } in objects {
+        let (mut bases, mut parts) = (Vec::new(), BTreeMap::<u64, Vec<&str>>::new());
+        for Object { name, bytes, .. } in objects {
             let inside = name.strip_prefix(&folder).unwrap_or_default();
-            if let Some(log) = Log::parse(&folder, name) {
+            if let Some(log) = Log::parse(&folder, name).filter(|_| *bytes > 0) {
                 timeline.logs.push(log);
             } else if let Some(base) = Base::parse(&folder, name) {
-                timeline.bases.push(base);
+                bases.push(base);
+            } else if let Some(id) = base_of_part(&folder, name) {
+                parts.entry(id).or_default().push(name);
+            } else if let Some(text) = inside.strip_prefix("/lineage/origin-") {
+                timeline.origin = timeline.origin.or(Origin::parse(text));
+            } else if let Some(text) = inside.strip_prefix("/lineage/replaces-") {
+                timeline.claims.extend(Claim::parse(text));
             } else if inside.starts_with("/log/0") || inside.starts_with("/base/0") {
                 timeline.misnamed.push(name.clone());
             }
         }
         timeline.logs.sort_by_key(Log::order);
-        timeline
-            .bases
-            .sort_by_key(|it| (it.at.position, it.at.unix_ms));
+        bases.sort_by_key(|it| (it.at.position, it.at.unix_ms));
+        for base in bases {
+            match missing_part(&folder, &base, parts.get(&base.id).map_or(&[], |it| it)) {
+                Some(part) => timeline.broken.push((base, part)),
+                None => timeline.bases.push(base),
+            }
+        }
         timeline
     }
 
-    /// Lists the bases of a timeline, without its logs.
-    pub(crate) fn list_bases(archive: &Archive, name: TimelineName) -> Result<Vec<Base>, Error> {
-        let objects = archive.list(&format!("{name}/base"), None, None)?;
-        Ok(Self::of(name, &objects).bases)
+    /// Lists the bases, and the logs from the newest one on, or from a later point that is `known`.
+    pub(crate) fn list_end(
+        archive: &Archive,
+        name: TimelineName,
+        known: Option<Point>,
+    ) -> Result<Self, Error> {
+        // Parts are written before their marker, so they are listed after it.
+        let mut objects = archive.list(&format!("{name}/base"), None, None)?;
+        objects.extend(archive.list(&format!("{name}/parts"), None, None)?);
+        let mut timeline = Self::of(name, &objects);
+        let starts = timeline.bases.iter().map(|it| it.at).chain(known);
+        let from = starts.map(|it| it.position).max().unwrap_or_default();
+        timeline.logs = Self::list_logs(archive, name, from)?;
+        Ok(timeline)
+    }
+
+    /// Lists the markers, which all count as complete, and the logs that could void a claim. The
+    /// newest timeline is the long one, and its logs matter only if there is a claim on it.
+    fn list_tail(
+        archive: &Archive,
+        name: TimelineName,
+        claimed: Option<u64>,
+        is_newest: bool,
+    ) -> Result<Self, Error> {
+        let mut timeline = Self::of(name, &archive.list(&format!("{name}/base"), None, None)?);
+        timeline.bases = timeline.broken.drain(..).map(|(base, _)| base).collect();
+        let base = timeline.bases.last().map(|it| it.at.position.index);
+        if !is_newest || claimed.is_some() || base.is_none() {
+            let index = base.map_or(0, |it| it.max(claimed.unwrap_or(0)));
+            timeline.logs = Self::list_logs(archive, name, Position { index, digest: 0 })?;
+            if timeline.logs.is_empty() && claimed > base {
+                let index = base.unwrap_or(0);
+                timeline.logs = Self::list_logs(archive, name, Position { index, digest: 0 })?;
+            }
+        }
+        Ok(timeline)
+    }
+
+    /// Returns the complete and the broken bases.
+    pub(crate) fn all_bases(&self) -> impl Iterator<Item = &Base> {
+        self.bases.iter().chain(self.broken.iter().map(|it| &it.0))
+    }
+
+    /// Returns the highest index and the latest time of the logs.
+    pub fn extent(&self) -> (u64, u64) {
+        let times = self.logs.iter().map(|it| it.to.unix_ms);
+        let index = self.logs.last().map_or(0, |it| it.to.position.index);
+        (index, times.max().unwrap_or(0))
     }
 
     /// Lists the logs of a timeline that end at or after `from`.
@@ -146,7 +296,7 @@ impl Timeline {
 
     /// Returns the highest revision in the timeline, whether or not it can be restored.
     pub fn highest_revision(&self) -> u64 {
-        let bases = self.bases.iter().map(|base| base.at.revision);
+        let bases = self.all_bases().map(|base| base.at.revision);
         let logs = self.logs.iter().map(|log| log.to.revision);
         logs.chain(bases).max().unwrap_or(0)
     }
@@ -194,6 +344,13 @@ pub(crate) fn route(start: Position, logs: &[Log]) -> Vec<Log> {
         None => log.to.position == start,
     };
     logs.iter().filter(is_on_path).copied().collect()
+}
+
+/// Like [`route`], but without the logs that add nothing to `start`.
+pub(crate) fn route_after(start: Point, logs: &[Log]) -> Vec<Log> {
+    let mut route = route(start.position, logs);
+    route.retain(|log| log.to.position != start.position || log.to.unix_ms > start.unix_ms);
+    route
 }
 
 /// Returns the point that a route from `start` reaches.

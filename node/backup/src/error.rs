@@ -22,7 +22,8 @@ pub enum Error {
     /// An object is not what its name says.
     #[error(
         "{object} is damaged or was renamed: {why}. Copy the original back, or restore an earlier \
-         point that `quorate backup list` shows"
+         point that `quorate backup list` shows. If the cluster runs, `quorate backup wait \
+         --new-base` makes the end restorable again"
     )]
     Damaged {
         /// The URL of the object.

@@ -21,16 +21,26 @@ pub(crate) struct Key {
 
 impl Keys {
     /// Parses a key file, which has one key per line in base64 or hexadecimal. Empty lines and
-    /// comments that start with `#` are skipped. Errors never quote the file.
+    /// comments that start with `#` are skipped. A binary file of 32 bytes is one key. Errors never
+    /// quote the file.
     pub fn parse(file: &[u8]) -> Result<Self, String> {
+        let raw = file
+            .strip_suffix(b"\n")
+            .filter(|it| it.len() == KEY_BYTES)
+            .unwrap_or(file);
+        if let (Ok(secret), Err(_)) = (raw.try_into(), std::str::from_utf8(file)) {
+            return Ok(Self(vec![Key::new(secret)]));
+        }
         let file = text::decode(file).map_err(|error| error.to_string())?;
         let mut keys = Vec::new();
-        for (number, line) in (1..).zip(file.lines()) {
-            let line = line.split('#').next().unwrap_or_default().trim();
-            if line.is_empty() {
-                continue;
-            }
-            let secret = decode(line).ok_or_else(|| {
+        let lines = file
+            .lines()
+            .map(|it| it.split('#').next().unwrap_or_default().trim());
+        let mut lines = (1..).zip(lines).filter(|(_, line)| !line.is_empty());
+        while let Some((number, line)) = lines.next() {
+            // `xxd -p` and `od` wrap a key after 30 or 16 bytes.
+            let wrapped = || decode(&format!("{line}{}", lines.next()?.1));
+            let secret = decode(line).or_else(wrapped).ok_or_else(|| {
                 format!(
                     "has an invalid key in line {number}. A key is {KEY_BYTES} bytes in base64 or \
                      hexadecimal. {HOW_TO_CREATE}"
@@ -78,13 +88,19 @@ impl Key {
 }
 
 fn decode(line: &str) -> Option<[u8; KEY_BYTES]> {
-    let line = line.trim_matches(['"', '\'']);
+    let line = line.trim_matches(['"', '\'']).replace(' ', "");
     let is_hex = line.len() == 2 * KEY_BYTES && line.bytes().all(|it| it.is_ascii_hexdigit());
     let bytes = match is_hex {
         true => (0..KEY_BYTES)
             .map(|at| u8::from_str_radix(&line[2 * at..][..2], 16).ok())
             .collect(),
-        false => text::base64(line),
+        false => {
+            let standard = line
+                .trim_end_matches('=')
+                .replace('-', "+")
+                .replace('_', "/");
+            text::base64(&format!("{standard}="))
+        }
     };
     bytes?.try_into().ok()
 }

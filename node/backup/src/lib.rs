@@ -14,8 +14,8 @@
 //!
 //! A *timeline* is one such tree. Only committed records are uploaded, and the name of a log
 //! states both of its ends. Two uploaders can therefore only write the same history twice, and the
-//! bucket needs no locks or conditional writes. A leader that cannot continue the newest timeline
-//! starts a new one.
+//! bucket needs no locks or conditional writes. A leader that cannot continue its timeline starts a
+//! new one, which names the old one as its parent.
 //!
 //! A restore unpacks a base and appends the records of the following logs, up to the target. It
 //! runs no server and no clock, and it checks the digest after every log.
@@ -24,6 +24,7 @@
 //! |---|---|
 //! | `names`, `envelope`, `keys` | The format: object names, object contents and encryption |
 //! | `archive`, `catalog` | Reading and writing objects; what a listing says can be restored |
+//! | `lineage`, `record`, `branches` | Which timeline is a cluster's, and which ones compete |
 //! | `plan`, `prune` | Which objects a restore needs; which ones retention deletes |
 //! | `upload` | The threads of a member that write the archive |
 //! | `restore`, `verify`, `scratch` | Restores, standbys and trial restores |
@@ -35,13 +36,16 @@
 //! `docs/design/backup.md` gives the reasons for this design and specifies the format.
 
 mod archive;
+mod branches;
 mod catalog;
 mod envelope;
 mod error;
 mod keys;
+mod lineage;
 mod names;
 mod plan;
 pub mod prune;
+mod record;
 pub mod restore;
 mod scratch;
 pub mod store;
@@ -54,6 +58,7 @@ pub use archive::{Archive, Opener};
 pub use catalog::{Catalog, Span, Timeline};
 pub use error::Error;
 pub use keys::Keys;
+pub use lineage::{ALIVE_MS, Claim, Kind, Origin};
 pub use names::{Base, Log, Point, Position, TimelineName, check_kept_name};
 pub use plan::{Selector, Target};
 pub use scratch::Scratch;

@@ -4,7 +4,7 @@
 //! TIMELINE = STARTED-UUID-EPOCH-RANDOM-plain|encrypted
 //! TIMELINE/log/INDEX-DIGEST-FROM_INDEX-FROM_DIGEST-REVISION-TIME-BYTES
 //! TIMELINE/base/INDEX-DIGEST-REVISION-TIME-BYTES-KEY-ID
-//! TIMELINE/parts/ID/NUMBER
+//! TIMELINE/parts/ID/NUMBER, TIMELINE/parts/ID/count-NUMBER
 //! kept/NAME/base/..., kept/NAME/parts/...
 //! ```
 //!
@@ -200,6 +200,11 @@ impl Base {
     pub(crate) fn part(&self, folder: &str, number: u32) -> String {
         format!("{folder}/parts/{:016x}/{number:06}", self.id)
     }
+
+    /// The name of an empty object, by which a listing shows that the last part is missing.
+    pub(crate) fn count(&self, folder: &str, parts: u32) -> String {
+        format!("{folder}/parts/{:016x}/count-{parts}", self.id)
+    }
 }
 
 /// Returns the ID of the base that a part belongs to.
@@ -223,7 +228,7 @@ pub fn check_kept_name(name: &str) -> Result<(), String> {
     })
 }
 
-fn fields<const N: usize>(text: &str) -> Option<[&str; N]> {
+pub(crate) fn fields<const N: usize>(text: &str) -> Option<[&str; N]> {
     Vec::from_iter(text.splitn(N, '-')).try_into().ok()
 }
 

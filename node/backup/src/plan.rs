@@ -1,18 +1,17 @@
 //! Decides which base and which logs a restore reads. It is a pure function of the listing.
 //!
 //! A restore never guesses. It rejects a target that no timeline covers, and one that two different
-//! histories cover.
+//! histories cover. `lineage` decides which timeline has the end of the archive.
 
 use crate::archive::Archive;
 use crate::catalog::{self, Catalog, Span, Timeline};
 use crate::error::Error;
+use crate::lineage::{CHOOSE, Kind};
 use crate::names::{Base, KEPT, Log, Point, Position, TimelineName};
 use quorate_api::moment::shown;
+use quorate_kv::CLOCK_TOLERANCE_MS;
+use std::borrow::Cow;
 use std::fmt;
-
-/// A cluster that runs writes at least twice in this time.
-const ALIVE_MS: u64 = 600_000;
-const CHOOSE: &str = "Choose the timeline to restore; `quorate backup list` describes them";
 
 /// The point to restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +32,11 @@ pub enum Target {
 pub struct Selector {
     /// The point.
     pub target: Target,
-    /// The start of a timeline's name. It is needed only if several timelines fit.
+    /// The start of a timeline's name, optionally with `@` and the digest that ends a branch. It is
+    /// needed only if several histories fit.
     pub timeline: Option<String>,
+    /// The current time, if it is known. Later times in the archive are not trusted.
+    pub now_ms: Option<u64>,
 }
 
 /// The objects that a restore reads.
@@ -46,6 +48,8 @@ pub(crate) struct Plan {
     pub base: Base,
     pub logs: Vec<Log>,
     pub target: Target,
+    /// Whether the user has chosen one branch of the timeline.
+    pub is_branch: bool,
 }
 
 impl fmt::Display for Target {
@@ -89,86 +93,176 @@ pub(crate) fn plan(archive: &Archive, catalog: &Catalog, wanted: &Selector) -> R
     if let Some(name) = &archive.kept {
         return kept(catalog, name, wanted);
     }
-    let candidates = match &wanted.timeline {
-        Some(prefix) => vec![catalog.find(prefix)?],
-        None => Vec::from_iter(&catalog.timelines),
-    };
-    let restorable = restorable(archive, catalog, candidates)?;
-    match wanted.target {
-        Target::End => to_end(archive, latest(&restorable)?),
+    let timeline = choose(archive, catalog, wanted)?;
+    let plan = match wanted.target {
+        Target::End => to_end(archive, &timeline)?,
         target => {
-            let timeline = covering(&restorable, target)?;
             let mut bases = timeline.bases.iter().rev();
             let base = bases.find(|base| target.includes(base.at));
-            Ok(from(
-                timeline,
-                *base.expect("a span starts at a base"),
-                target,
-            ))
+            from(&timeline, *base.expect("a span starts at a base"), target)
         }
+    };
+    let is_branch = matches!(timeline, Cow::Owned(_));
+    Ok(Plan { is_branch, ..plan })
+}
+
+/// Returns the one history that has the target. It has a base.
+pub(crate) fn choose<'a>(
+    archive: &Archive,
+    catalog: &'a Catalog,
+    wanted: &Selector,
+) -> Result<Cow<'a, Timeline>, Error> {
+    check_is_archive(archive, catalog)?;
+    let named = wanted
+        .timeline
+        .as_deref()
+        .map(|it| match it.split_once('@') {
+            Some((prefix, digest)) => catalog.find(prefix)?.branch(digest).map(Cow::Owned),
+            None => catalog.find(it).map(Cow::Borrowed),
+        });
+    let chosen = match (named.transpose()?, wanted.target) {
+        (Some(named), _) => named,
+        (None, Target::End) => Cow::Borrowed(catalog.head()?),
+        (None, _) if catalog.timelines.iter().all(|it| it.bases.is_empty()) => {
+            Cow::Borrowed(&catalog.timelines[0])
+        }
+        (None, _) => {
+            let found = covering(catalog, &Vec::from_iter(&catalog.timelines), wanted)?;
+            return check_is_undisputed(catalog, found, wanted.target)
+                .map(|()| Cow::Borrowed(found));
+        }
+    };
+    check_has_base(archive, catalog, &chosen)?;
+    if wanted.target != Target::End {
+        covering(catalog, &[&chosen], wanted)?;
+    }
+    Ok(chosen)
+}
+
+/// Fails unless `found` leads to a current timeline, and no other cluster was running at the
+/// target. An idle cluster's timeline can end minutes before a time at which it ran.
+fn check_is_undisputed(catalog: &Catalog, found: &Timeline, target: Target) -> Result<(), Error> {
+    let (current, own) = (catalog.current(), catalog.ancestry(found));
+    let is_among = |all: &[&Timeline], one: &Timeline| all.iter().any(|it| it.name == one.name);
+    let live = Vec::from_iter(current.iter().flat_map(|it| catalog.ancestry(it)));
+    let was_running = |it: &&Timeline| {
+        let has_started = it
+            .bases
+            .first()
+            .is_some_and(|base| target.includes(base.at));
+        let is_other = it.name != found.name && (is_among(&current, it) || !is_among(&own, it));
+        matches!(target, Target::Time(_)) && has_started && is_other
+    };
+    let rivals = match is_among(&live, found) {
+        true => Vec::from_iter(live.into_iter().find(was_running)),
+        false => current,
+    };
+    match rivals.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Target(format!(
+            "{target} is only in {}, but the archive also has {}. {CHOOSE}",
+            catalog.describe(&[found]),
+            catalog.describe(&rivals)
+        ))),
     }
 }
 
-/// Returns the candidates that have a base, or explains why there is none.
-pub(crate) fn restorable<'a>(
-    archive: &Archive,
-    catalog: &Catalog,
-    mut candidates: Vec<&'a Timeline>,
-) -> Result<Vec<&'a Timeline>, Error> {
-    let (url, first) = (&archive.url, candidates.first().copied());
-    candidates.retain(|timeline| !timeline.bases.is_empty());
-    match (first, catalog.kept.keys().next(), catalog.others.first()) {
-        _ if !candidates.is_empty() => Ok(candidates),
-        (Some(timeline), ..) => Err(Error::Target(format!(
-            "{url}/{}/base is empty, so the timeline cannot be restored. Its first base was not \
-             finished, or it was deleted",
-            timeline.name
-        ))),
-        (None, Some(name), _) => Err(Error::Target(format!(
+fn check_is_archive(archive: &Archive, catalog: &Catalog) -> Result<(), Error> {
+    let url = &archive.url;
+    match (catalog.kept.keys().next(), catalog.others.first()) {
+        _ if !catalog.timelines.is_empty() => Ok(()),
+        (Some(name), _) => Err(Error::Target(format!(
             "{url} has only kept snapshots. Restore one by its URL, such as {url}/{KEPT}/{name}"
         ))),
-        (None, None, Some(other)) => Err(Error::Target(format!(
+        (None, Some(other)) => Err(Error::Target(format!(
             "{url} is not an archive, but has entries such as {other:?}. Use the URL that the \
              cluster backs up to"
         ))),
-        (None, None, None) => Err(Error::Empty(url.clone())),
+        (None, None) => Err(Error::Empty(url.clone())),
     }
+}
+
+fn check_has_base(archive: &Archive, catalog: &Catalog, timeline: &Timeline) -> Result<(), Error> {
+    if !timeline.bases.is_empty() {
+        return Ok(());
+    }
+    if let Some((_, part)) = timeline.broken.last() {
+        return Err(Error::Missing(format!(
+            "{} is missing",
+            archive.url_of(part)
+        )));
+    }
+    let mut others = catalog.timelines.iter().filter(|it| !it.bases.is_empty());
+    let remedy = others.next_back().map(|it| {
+        format!(
+            ". It reaches revision {}. To do without those changes, choose timeline {}",
+            timeline.highest_revision(),
+            catalog.short_name(it.name)
+        )
+    });
+    Err(Error::Target(format!(
+        "{}/{}/base is empty, so the timeline cannot be restored. Its first base was not finished, \
+         or it was deleted{}",
+        archive.url,
+        timeline.name,
+        remedy.unwrap_or_default()
+    )))
 }
 
 /// Plans a restore from one base, with the logs up to the first that reaches the target.
 pub(crate) fn from(timeline: &Timeline, base: Base, target: Target) -> Plan {
-    let mut logs = catalog::route(base.at.position, &timeline.logs);
-    logs.retain(|log| log.to.position != base.at.position || log.to.unix_ms > base.at.unix_ms);
-    let last = logs.iter().position(|log| target.is_reached_at(log.to));
-    // A base's time is later than its snapshot, so writes from before that time can follow it.
-    let is_time = matches!(target, Target::Time(_));
-    logs.truncate(match target.is_reached_at(base.at) && !is_time {
-        true => 0,
-        false => last.map_or(logs.len(), |last| last + 1),
-    });
+    let mut logs = catalog::route_after(base.at, &timeline.logs);
+    let first = logs.iter().position(|log| target.is_reached_at(log.to));
+    let count = match (target, first) {
+        // Logs share a time if the clock was ahead. The records' own times decide among them. And
+        // a base's time is later than its snapshot, so writes from before that time can follow it.
+        (Target::Time(_), Some(first)) => {
+            let is_as_old = |it: &&Log| it.to.unix_ms == logs[first].to.unix_ms;
+            first + logs[first..].iter().take_while(is_as_old).count()
+        }
+        (Target::Time(_), None) => logs.len(),
+        _ if target.is_reached_at(base.at) => 0,
+        _ => first.map_or(logs.len(), |first| first + 1),
+    };
+    logs.truncate(count);
     Plan {
         timeline: Some(timeline.name),
         folder: timeline.name.to_string(),
         base,
         logs,
         target,
+        is_branch: false,
     }
 }
 
 /// Plans a restore of the end of a timeline that has a base. It never settles for an earlier point.
 pub(crate) fn to_end(archive: &Archive, timeline: &Timeline) -> Result<Plan, Error> {
-    if let Some(name) = timeline.misnamed.first() {
-        return Err(archive.damaged(name, "its name is invalid"));
-    }
     let base = *timeline.bases.last().expect("the caller has checked it");
     let plan = from(timeline, base, Target::End);
     let end = catalog::end(base.at, &plan.logs);
+    // Names start with an index. A stray copy of an earlier object does no harm.
+    let next = Position {
+        index: end.position.index + 1,
+        digest: 0,
+    }
+    .bound();
+    let is_needed = |name: &&String| name.splitn(3, '/').last() >= Some(next.as_str());
+    if let Some(name) = timeline.misnamed.iter().find(is_needed) {
+        return Err(archive.damaged(name, "it is empty, or its name is invalid"));
+    }
+    let is_later = |(base, _): &&(Base, String)| base.at.position.index > end.position.index;
+    if let Some((_, part)) = timeline.broken.iter().rfind(is_later) {
+        return Err(Error::Missing(format!(
+            "{} is missing",
+            archive.url_of(part)
+        )));
+    }
     catalog::check_complete(archive, timeline.name, end, &timeline.logs)?;
     Ok(plan)
 }
 
 fn kept(catalog: &Catalog, name: &str, wanted: &Selector) -> Result<Plan, Error> {
-    if *wanted != Selector::default() {
+    if wanted.target != Target::End || wanted.timeline.is_some() {
         let why = "a kept snapshot holds one point. Do not give a time, revision or timeline";
         return Err(Error::Target(why.to_owned()));
     }
@@ -183,66 +277,70 @@ fn kept(catalog: &Catalog, name: &str, wanted: &Selector) -> Result<Plan, Error>
         base: *base,
         logs: Vec::new(),
         target: Target::End,
+        is_branch: false,
     })
 }
 
-pub(crate) fn written_last<'a>(timelines: &[&'a Timeline]) -> &'a Timeline {
-    let last = timelines
-        .iter()
-        .max_by_key(|it| (*it.written_ms.end(), it.name));
-    last.expect("the caller has checked that there is one")
-}
-
-/// Returns the timeline that was written last, unless another one may be what the user wants.
-fn latest<'a>(timelines: &[&'a Timeline]) -> Result<&'a Timeline, Error> {
-    let last = written_last(timelines);
-    for other in timelines.iter().filter(|it| it.name != last.name) {
-        let ended_ms = *other.written_ms.end();
-        let ran_alongside = !other.name.has_same_writer(&last.name)
-            && ended_ms > *last.written_ms.start()
-            && ended_ms + ALIVE_MS > *last.written_ms.end();
-        let why = if other.highest_revision() > last.highest_revision() {
-            "has a higher revision"
-        } else if ran_alongside {
-            "was written at the same time by another cluster"
-        } else {
-            continue;
-        };
-        return Err(Error::Target(format!(
-            "timeline {} was written last, but timeline {} {why}. {CHOOSE}",
-            last.name, other.name
-        )));
-    }
-    Ok(last)
-}
-
-fn covering<'a>(timelines: &[&'a Timeline], target: Target) -> Result<&'a Timeline, Error> {
-    let spans = timelines
-        .iter()
-        .flat_map(|it| it.spans().into_iter().map(move |span| (*it, span)));
-    let spans = Vec::from_iter(spans);
-    let mut covering = spans
-        .iter()
-        .filter(|(_, span)| target.is_in(span))
-        .map(|(it, _)| *it);
-    let Some(newest) = covering.next_back() else {
-        return Err(not_covered(
-            &Vec::from_iter(spans.iter().map(|it| it.1)),
-            target,
-        ));
+fn covering<'a>(
+    catalog: &Catalog,
+    timelines: &[&'a Timeline],
+    wanted: &Selector,
+) -> Result<&'a Timeline, Error> {
+    let (target, now_ms) = (wanted.target, wanted.now_ms.unwrap_or(u64::MAX));
+    let time = match target {
+        Target::Time(unix_ms) => Some(unix_ms),
+        _ => None,
     };
-    // A cluster that is created again with the same flags has the same UUID and repeats the
-    // revisions, but not the times.
-    let is_time = matches!(target, Target::Time(_));
-    let is_same =
-        |it: &&Timeline| it.name == newest.name || is_time && it.name.has_same_writer(&newest.name);
-    match covering.find(|it| !is_same(it)) {
+    if time > Some(now_ms.saturating_add(CLOCK_TOLERANCE_MS)) {
+        let why = format!("{target} is in the future. It is now {}", shown(now_ms));
+        return Err(Error::Target(why));
+    }
+    let (mut spans, mut covering, mut misdated) = (Vec::new(), Vec::new(), None);
+    for timeline in timelines {
+        let own = timeline.spans();
+        let last_dated = catalog.last_dated(timeline, now_ms);
+        match (own.iter().find(|it| target.is_in(it)), last_dated) {
+            (Some(span), Some(last)) if time > Some(last.unix_ms) => {
+                misdated = Some(undated(
+                    target,
+                    "the leader's clock was wrong",
+                    last,
+                    span.to,
+                ));
+            }
+            (Some(_), _) => covering.push(*timeline),
+            (None, _) => {}
+        }
+        spans.extend(own);
+    }
+    let Some(newest) = covering.pop() else {
+        return Err(misdated.unwrap_or_else(|| not_covered(&spans, target)));
+    };
+    // After a clock was corrected, the same time can name two different states.
+    let is_retimed = |it: &Timeline| it.origin.is_some_and(|it| it.kind == Kind::Retimed);
+    let is_same = |it: &&Timeline| {
+        let line = catalog.continuations(it.name);
+        let mut between = line
+            .range(..=newest.name)
+            .skip(1)
+            .filter_map(|it| catalog.get(*it));
+        line.contains(&newest.name) && !(time.is_some() && between.any(is_retimed))
+    };
+    match covering.into_iter().find(|it| !is_same(it)) {
         None => Ok(newest),
         Some(other) => Err(Error::Target(format!(
-            "{target} is in both timeline {} and timeline {}. {CHOOSE}",
-            other.name, newest.name
+            "{target} is in both {}. {CHOOSE}",
+            catalog.describe(&[other, newest])
         ))),
     }
+}
+
+/// Returns the error for a time that lies somewhere between two points.
+pub(crate) fn undated(target: Target, why: &str, before: Point, after: Point) -> Error {
+    Error::Target(format!(
+        "the state at {target} is not known exactly, because {why}. It lies between {before} and \
+         {after}. Choose a revision, or another time"
+    ))
 }
 
 fn not_covered(spans: &[Span], target: Target) -> Error {

@@ -1,11 +1,12 @@
 //! Deletes expired objects, and on request a whole timeline or a kept snapshot.
 //!
-//! Ages come from the bucket's timestamps, so a member with a wrong clock deletes nothing early.
-//! Markers are deleted before parts and logs, so an interrupted run leaves no base that looks
-//! complete and is not.
+//! An object is old only if the bucket's clock and the member's both say so. Markers are deleted
+//! before parts and logs, so an interrupted run leaves no base that looks complete and is not.
 
 use crate::archive::Archive;
+use crate::catalog::{Catalog, Timeline};
 use crate::error::Error;
+use crate::lineage::ALIVE_MS;
 use crate::names::{Base, KEPT, TimelineName, base_of_part};
 use quorate_base::env::Object;
 use std::collections::BTreeMap;
@@ -16,88 +17,95 @@ const ABANDONED_MS: u64 = 24 * 3_600_000;
 /// Called with the number of objects that were deleted and their total. An error stops the work.
 pub type Progress<'a> = &'a mut dyn FnMut(usize, usize) -> Result<(), Error>;
 
-/// Applies the retention to the timelines of the cluster that writes `current`.
-///
-/// Returns the number of deleted objects.
+/// Applies the retention to `current`, which has just got `base`, and to the timelines that it
+/// provably continues. Returns the number of deleted objects.
 pub(crate) fn expire(
     archive: &Archive,
-    current: TimelineName,
+    (current, base): (TimelineName, &Base),
     retention_ms: u64,
     progress: Progress<'_>,
 ) -> Result<usize, Error> {
     let markers = archive.list(&format!("{current}/base"), None, None)?;
-    // The caller has just written a base, so this is the bucket's current time.
-    let Some(now_ms) = markers.iter().map(|it| it.modified_ms).max() else {
+    let name = base.name(&current.to_string());
+    let Some(Object { modified_ms, .. }) = markers.iter().find(|it| it.name == name) else {
         return Ok(0);
     };
-    let cutoff_ms = now_ms.saturating_sub(retention_ms);
+    let (bucket_ms, member_ms) = (
+        modified_ms.saturating_sub(retention_ms),
+        base.at.unix_ms.saturating_sub(retention_ms),
+    );
     let mut deleted = 0;
-    for name in archive
-        .children()?
-        .iter()
-        .filter_map(|it| TimelineName::parse(it))
-    {
-        if name.cluster != current.cluster {
+    let catalog = Catalog::read_ends(archive, None)?;
+    for (name, ended_ms) in own_history(&catalog, current, base.at.unix_ms) {
+        let folder = name.to_string();
+        let objects = archive.list(&folder, None, None)?;
+        if ended_ms <= member_ms && objects.iter().all(|it| it.modified_ms <= bucket_ms) {
+            deleted += delete_folder(archive, &folder, progress)?;
             continue;
         }
-        let folder = name.to_string();
-        let markers = archive.list(&format!("{folder}/base"), None, None)?;
-        let is_recent = |objects: &[Object]| objects.iter().any(|it| it.modified_ms > cutoff_ms);
-        let anchor = anchor(&folder, &markers, cutoff_ms);
-        if name < current && !is_recent(&markers) {
-            let after = anchor.map(|base| base.at.position.bound());
-            if !is_recent(&archive.list(&format!("{folder}/log"), after.as_deref(), None)?) {
-                deleted += delete_folder(archive, &folder, progress)?;
-                continue;
-            }
-        }
-        let parts = archive.list(&format!("{folder}/parts"), None, None)?;
-        let (markers, mut rest) = expired_bases(&folder, anchor, &markers, &parts, now_ms);
-        if let Some(anchor) = anchor {
-            let before = anchor.at.position.bound();
-            let logs = archive.list(&format!("{folder}/log"), None, Some(&before))?;
-            rest.extend(logs.into_iter().map(|it| it.name));
-        }
+        let timeline = Timeline::of(name, &objects);
+        let is_old = |base: &&Base| {
+            let marker = base.name(&folder);
+            let is_old = |it: &Object| it.name == marker && it.modified_ms <= bucket_ms;
+            base.at.unix_ms <= member_ms && objects.iter().any(is_old)
+        };
+        // The first point of the window needs the newest base that is older than the window.
+        let anchor = timeline.bases.iter().rfind(is_old);
+        let (markers, mut rest) = expired_bases(&folder, anchor, &objects, *modified_ms);
+        let first = anchor.map_or(0, |it| it.at.position.index);
+        let logs = timeline
+            .logs
+            .iter()
+            .filter(|it| it.to.position.index < first);
+        rest.extend(logs.map(|it| it.name(&folder)));
         deleted += delete(archive, &markers, &rest, progress)?;
     }
     Ok(deleted)
 }
 
-/// Returns the newest base that is older than the window. The window's first point needs it.
-fn anchor(folder: &str, markers: &[Object], cutoff_ms: u64) -> Option<Base> {
-    let old = markers.iter().filter(|it| it.modified_ms <= cutoff_ms);
-    let bases = old.filter_map(|it| Base::parse(folder, &it.name));
-    bases.max_by_key(|base| (base.at.position, base.at.unix_ms))
+/// Returns the timelines that `current` continues and itself, each with the time at which the next
+/// one started. The oldest is first. One that another cluster may still write is not among them.
+fn own_history(catalog: &Catalog, current: TimelineName, now_ms: u64) -> Vec<(TimelineName, u64)> {
+    let (mut history, mut child) = (vec![(current, u64::MAX)], catalog.get(current));
+    while let Some((name, origin)) = child.and_then(|it| Some((it.name, it.origin?))) {
+        let parent = origin.continued().and_then(|it| catalog.get(it));
+        let has_ended = |it: &Timeline| {
+            let is_same_cluster = it.name.has_same_writer(&name);
+            catalog.is_replaced(it) && (is_same_cluster || origin.unix_ms + ALIVE_MS <= now_ms)
+        };
+        child = parent.filter(|it| it.name < name && has_ended(it));
+        history.extend(child.map(|it| (it.name, origin.unix_ms)));
+    }
+    history.reverse();
+    history
 }
 
 /// Returns the markers before the anchor, and the parts that no remaining base needs.
 fn expired_bases(
     folder: &str,
-    anchor: Option<Base>,
-    markers: &[Object],
-    parts: &[Object],
+    anchor: Option<&Base>,
+    objects: &[Object],
     now_ms: u64,
 ) -> (Vec<String>, Vec<String>) {
+    let parts = objects
+        .iter()
+        .filter_map(|it| Some((base_of_part(folder, &it.name)?, it)));
     let mut is_needed = BTreeMap::new();
-    for part in parts {
-        let is_recent = part.modified_ms + ABANDONED_MS > now_ms;
-        *is_needed
-            .entry(base_of_part(folder, &part.name))
-            .or_default() |= is_recent;
+    for (id, part) in parts.clone() {
+        *is_needed.entry(id).or_default() |= part.modified_ms + ABANDONED_MS > now_ms;
     }
-    let order = |base: Base| (base.at.position, base.at.unix_ms);
+    let order = |base: &Base| (base.at.position, base.at.unix_ms);
     let mut expired = Vec::new();
-    for base in markers
+    for base in objects
         .iter()
         .filter_map(|it| Base::parse(folder, &it.name))
     {
-        let is_expired = anchor.is_some_and(|anchor| order(base) < order(anchor));
-        is_needed.insert(Some(base.id), !is_expired);
+        let is_expired = anchor.is_some_and(|anchor| order(&base) < order(anchor));
+        is_needed.insert(base.id, !is_expired);
         expired.extend(is_expired.then(|| base.name(folder)));
     }
-    let unneeded = parts.iter().map(|part| part.name.clone());
-    let unneeded = unneeded.filter(|name| !is_needed[&base_of_part(folder, name)]);
-    (expired, unneeded.collect())
+    let unneeded = parts.filter(|(id, _)| !is_needed[id]);
+    (expired, unneeded.map(|(_, it)| it.name.clone()).collect())
 }
 
 /// Deletes a timeline, and returns the number of its objects.

@@ -17,8 +17,10 @@ impl FeatureLevel {
     pub const BOUNDED_AUTH: Self = Self(2);
     /// Keyspaces can be created, and leases can belong to them.
     pub const KEYSPACES: Self = Self(3);
+    /// Timestamps follow a corrected clock, and changes of users, roles and keyspaces have one.
+    pub const TIMESTAMPS: Self = Self(4);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::KEYSPACES;
+    pub const LATEST: Self = Self::TIMESTAMPS;
 }
 
 impl Default for FeatureLevel {

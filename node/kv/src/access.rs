@@ -64,7 +64,7 @@ impl<'a> Access<'a> {
             | Op::Auth(_)
             | Op::Alarm { .. }
             | Op::RaiseFeatureLevel(_)
-            | Op::ClusterVersion(_) => Self::Root,
+            | Op::BackupRecord(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,
         }
@@ -154,8 +154,8 @@ impl Reader {
     }
 
     /// Returns a token's credentials and restarts its TTL, or `None` if it is unknown or expired.
-    pub fn session(&self, token: &TokenDigest, unix_ms: u64) -> Option<Credentials> {
-        self.shared.sessions.lock().renew(token, unix_ms)
+    pub fn session(&self, token: &TokenDigest, monotonic_ms: u64) -> Option<Credentials> {
+        self.shared.sessions.lock().renew(token, monotonic_ms)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::auth::{AuthStatus, Permission, Row, User};
 use super::error::{Error, Fatal};
 use super::leases::Lease;
-use super::provenance::Made;
+use super::provenance::{Made, TIME_ROW};
 use super::reader::Reader;
 use super::types::{KeyValue, LeaseId};
 use quorate_base::codec::{Codec, encoded};
@@ -40,6 +40,11 @@ impl Reader {
         self.shared.log.clone()
     }
 
+    /// Returns the text that continuous backup has stored in the replicated state.
+    pub fn backup_record(&self) -> String {
+        self.shared.members.load().backup_record.clone()
+    }
+
     /// Returns the timestamp of the last change, in milliseconds since 1970.
     pub fn last_change_ms(&self) -> u64 {
         self.shared.state.read().made_ms
@@ -53,6 +58,18 @@ pub fn changed_at_ms(record: &Record<'_>) -> Option<u64> {
         | Record::Delete { made, .. }
         | Record::DeleteRange { made, .. } => Some(Made::from_bits(made).unix_ms),
         Record::Compaction { .. } | Record::Meta { .. } => None,
+    }
+}
+
+/// Like [`changed_at_ms`], but also for the row that dates the rows before it.
+pub fn dated_at_ms(record: &Record<'_>) -> Option<u64> {
+    match *record {
+        Record::Meta {
+            kind: MetaKind::Cluster,
+            key: TIME_ROW,
+            bytes,
+        } => bytes.try_into().ok().map(u64::from_le_bytes),
+        _ => changed_at_ms(record),
     }
 }
 

@@ -89,8 +89,8 @@ pub enum Op {
     Compact(Compact),
     /// Changes the member list or a member's attributes.
     Member(MemberOp),
-    /// Stores a version string. No released version proposes it.
-    ClusterVersion(String),
+    /// Replaces [`Members::backup_record`](crate::Members::backup_record).
+    BackupRecord(String),
     /// Raises the feature level. The leader proposes it when every member supports the level.
     RaiseFeatureLevel(FeatureLevel),
     /// Grants, renews, revokes or checkpoints leases.
@@ -188,7 +188,7 @@ impl Op {
             Self::Lease(LeaseOp::Grant { .. }) => OpKind::LeaseGrant,
             Self::Lease(LeaseOp::Revoke(_)) => OpKind::LeaseRevoke,
             Self::Noop
-            | Self::ClusterVersion(_)
+            | Self::BackupRecord(_)
             | Self::RaiseFeatureLevel(_)
             | Self::Lease(_)
             | Self::Auth(_)
@@ -332,7 +332,7 @@ codec! {
         3 = Txn(txn),
         4 = Compact(compact),
         5 = Member(op),
-        6 = ClusterVersion(version),
+        6 = BackupRecord(record),
         7 = Lease(op),
         8 = Auth(op),
         9 = Login(login),

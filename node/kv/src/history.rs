@@ -5,9 +5,8 @@
 
 use super::error::Error;
 use super::index::{Version, kept};
-use super::provenance::Made;
+use super::provenance::{Made, Uncertain};
 use super::reader::Reader;
-use super::rebuild::FIRST_REVISION;
 use super::types::Revision;
 use quorate_base::caller::Caller;
 use quorate_storage::revision_log::Record;
@@ -31,10 +30,11 @@ pub struct KeyChange {
 }
 
 impl Reader {
-    /// Returns the latest revision that was written at or before this time.
-    pub fn revision_at(&self, unix_ms: u64) -> Revision {
-        let latest = self.shared.state.read().timeline.at(unix_ms);
-        Revision(latest.unwrap_or(FIRST_REVISION))
+    /// Returns the latest revision that was written at or before `unix_ms`. Timestamps that are
+    /// ahead of `now_ms` are not trusted.
+    pub fn revision_at(&self, unix_ms: u64, now_ms: u64) -> Result<Revision, Uncertain> {
+        let latest = self.shared.state.read().timeline.at(unix_ms, now_ms);
+        latest.map(Revision)
     }
 
     /// The last changes of a key, the newest first; at most `limit`, never more than

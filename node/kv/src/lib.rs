@@ -81,7 +81,7 @@ mod tests;
 
 pub use access::{Access, Granted};
 pub use alarms::{Alarm, AlarmKind};
-pub use backup::{Backup, Import, Imported, changed_at_ms, recovered_at_ms};
+pub use backup::{Backup, Import, Imported, changed_at_ms, dated_at_ms, recovered_at_ms};
 pub use browse::{Browse, CHILDREN_MAX, Child, Page};
 pub use command::{Applied, Command, Compact, MemberOp, Op, OpKind, RequestId, Response};
 pub use compactor::{Compactor, Progress, Pruned};
@@ -93,6 +93,7 @@ pub use hash::HashKv;
 pub use history::{CHANGES_MAX, KeyChange};
 pub use leases::{Lease, LeaseOp};
 pub use membership::{ClusterInfo, Member, Members};
+pub use provenance::{CLOCK_TOLERANCE_MS, Uncertain};
 pub use quorate_base::caller::{Caller, Identity};
 pub use quorate_storage::archive::Archive;
 pub use reader::Reader;

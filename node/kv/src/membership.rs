@@ -55,8 +55,9 @@ pub struct Members {
     pub members: BTreeMap<u64, Member>,
     /// IDs that were removed and never return.
     pub removed: BTreeSet<u64>,
-    /// `major.minor` that every member runs at least; empty until announced.
-    pub cluster_version: String,
+    /// What continuous backup must remember across elections, such as its timeline. Earlier
+    /// versions store this text without reading it, so it needs no feature level.
+    pub backup_record: String,
     /// The feature level of the cluster.
     pub feature_level: FeatureLevel,
 }
@@ -234,7 +235,7 @@ impl Members {
         let has_level = self.feature_level > FeatureLevel::FIRST;
         let mut out = vec![if has_level { FORMAT_WITH_LEVEL } else { FORMAT }];
         self.cluster.write(&mut out);
-        self.cluster_version.write(&mut out);
+        self.backup_record.write(&mut out);
         self.members.write(&mut out);
         self.removed.write(&mut out);
         if has_level {
@@ -249,7 +250,7 @@ impl Members {
         let has_level = input.first() == Some(&FORMAT_WITH_LEVEL);
         let format = if has_level { FORMAT_WITH_LEVEL } else { FORMAT };
         from.format("membership format", format)?;
-        let (cluster, cluster_version, members) = (from.read()?, from.read()?, from.read()?);
+        let (cluster, backup_record, members) = (from.read()?, from.read()?, from.read()?);
         let (removed, feature_level) = if has_level {
             from.read_all()?
         } else {
@@ -266,7 +267,7 @@ impl Members {
             cluster,
             members,
             removed,
-            cluster_version,
+            backup_record,
             feature_level,
         })
     }

@@ -3,17 +3,21 @@
 //! Every key change in the revision log stores both in eight bytes, with the author as a number. An
 //! author's details are stored once, with its first change.
 //!
-//! The timestamp comes from the leader that proposed the command, and is never earlier than that of
-//! the previous revision. Timestamps therefore never decrease, and are the same on every member.
-//! This module must not know about clocks.
-//!
-//! Caveat: if a leader's clock was far ahead, all later revisions get its last timestamp until the
-//! clocks of later leaders catch up.
+//! The timestamp comes from the leader that proposed the command, so it is the same on every
+//! member. It decreases only when a clock that was ahead has been corrected, and only from feature
+//! level 4 on. This module must not know about clocks.
 
+use super::rebuild::FIRST_REVISION;
 use bytes::Bytes;
 use quorate_base::caller::Caller;
 use quorate_base::codec::{Codec, DecodeError, Reader};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+
+/// Clocks that differ by at most this much count as equal.
+pub const CLOCK_TOLERANCE_MS: u64 = 2000;
+/// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
+pub(super) const TIME_ROW: &[u8] = b"time";
 
 /// Bits of a packed [`Made`] that name the author. The other 48 last for some thousand years.
 const AUTHOR_BITS: u32 = u16::BITS;
@@ -78,25 +82,75 @@ impl Authors {
     }
 }
 
+/// The revisions between which a time lies, if a wrong clock has made the exact one unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Uncertain {
+    /// The last revision before the clock was wrong.
+    pub first: i64,
+    /// The last revision that has a wrong timestamp.
+    pub last: i64,
+}
+
+/// Revisions whose timestamps were ahead of a later clock.
+#[derive(Debug)]
+struct Doubt {
+    revisions: Uncertain,
+    /// When they were written if the later clock is right, and if the earlier one was.
+    periods: [RangeInclusive<u64>; 2],
+}
+
 /// The last revision of every millisecond in which something was written, at sixteen bytes each.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     writes: VecDeque<(u64, i64)>,
+    doubts: Vec<Doubt>,
 }
 
 impl Timeline {
-    /// Takes the next revision; neither number ever goes back.
+    /// Adds the next revision. A timestamp of 0 is unknown.
     pub(super) fn note(&mut self, revision: i64, unix_ms: u64) {
+        if unix_ms > 0
+            && let Some((kept, doubt)) = self.ahead_of(unix_ms)
+        {
+            self.writes.truncate(kept);
+            self.doubts.push(doubt);
+        }
         match self.writes.back_mut() {
             Some((last_ms, newest)) if *last_ms >= unix_ms => *newest = revision,
             _ => self.writes.push_back((unix_ms, revision)),
         }
     }
 
+    /// If the last timestamp is too far ahead of `now_ms`, returns the number of entries that are
+    /// not ahead, and the doubt about the others.
+    fn ahead_of(&self, now_ms: u64) -> Option<(usize, Doubt)> {
+        let is_ahead = |it: &&(u64, i64)| it.0 > now_ms.saturating_add(CLOCK_TOLERANCE_MS);
+        let (last_ms, last) = *self.writes.back().filter(is_ahead)?;
+        let kept = self.writes.partition_point(|(made, _)| *made <= now_ms);
+        let before = kept.checked_sub(1).map(|at| self.writes[at]);
+        let (before_ms, first) = before.unwrap_or((0, FIRST_REVISION));
+        let doubt = Doubt {
+            revisions: Uncertain { first, last },
+            periods: [
+                before_ms + 1..=now_ms.saturating_sub(1),
+                self.writes[kept].0..=last_ms,
+            ],
+        };
+        Some((kept, doubt))
+    }
+
     /// Returns the latest revision that was written at or before `unix_ms`.
-    pub(super) fn at(&self, unix_ms: u64) -> Option<i64> {
+    pub(super) fn at(&self, unix_ms: u64, now_ms: u64) -> Result<i64, Uncertain> {
+        let covers = |it: &&Doubt| it.periods.iter().any(|it| it.contains(&unix_ms));
+        let past = self.doubts.iter().find(covers).map(|it| it.revisions);
+        let present = self.ahead_of(now_ms).map(|(_, doubt)| doubt);
+        let present = present.filter(|it| unix_ms >= *it.periods[0].start());
+        if let Some(revisions) = past.or(present.map(|it| it.revisions)) {
+            return Err(revisions);
+        }
         let after = self.writes.partition_point(|(made, _)| *made <= unix_ms);
-        Some(self.writes.get(after.checked_sub(1)?)?.1)
+        let latest = after.checked_sub(1).map(|at| self.writes[at].1);
+        Ok(latest.unwrap_or(FIRST_REVISION))
     }
 
     /// Forgets the times of revisions that cannot be read any more.
@@ -106,6 +160,7 @@ impl Timeline {
             .partition_point(|(_, newest)| *newest < compacted);
         self.writes.drain(..forgotten);
         self.writes.shrink_to(2 * self.writes.len());
+        self.doubts.retain(|it| it.revisions.last >= compacted);
     }
 }
 
@@ -122,16 +177,42 @@ mod tests {
         assert_eq!(Made::from_bits(made.to_bits()), made);
     }
 
+    fn timeline(writes: &[(i64, u64)]) -> Timeline {
+        let mut timeline = Timeline::default();
+        for (revision, unix_ms) in writes {
+            timeline.note(*revision, *unix_ms);
+        }
+        timeline
+    }
+
     #[test]
     fn a_time_finds_the_revision_that_was_written_at_that_time() {
-        let mut timeline = Timeline::default();
-        for (revision, unix_ms) in [(2, 5_100), (3, 5_900), (4, 7_000), (5, 7_999)] {
-            timeline.note(revision, unix_ms);
-        }
-        let found = [5_099, 5_100, 5_899, 6_000, 7_999].map(|unix_ms| timeline.at(unix_ms));
-        assert_eq!(found, [None, Some(2), Some(2), Some(3), Some(5)]);
+        let mut timeline = timeline(&[(2, 5_100), (3, 5_900), (4, 7_000), (5, 7_999)]);
+        let found = [5_099, 5_100, 5_899, 6_000, 7_999].map(|it| timeline.at(it, 9_000));
+        assert_eq!(found, [1, 2, 2, 3, 5].map(Ok));
         timeline.forget(4);
-        assert_eq!(timeline.at(6_999), None, "it cannot be read any more");
-        assert_eq!(timeline.at(9_000), Some(5));
+        assert_eq!(timeline.at(6_999, 9_000), Ok(1), "it is compacted");
+        assert_eq!(timeline.at(9_000, 9_000), Ok(5));
+    }
+
+    #[test]
+    fn a_future_timestamp_affects_only_the_time_until_the_next_correct_one() {
+        let mut timeline = timeline(&[(2, 10_000), (3, 900_000), (4, 900_000)]);
+        let uncertain = Err(Uncertain { first: 2, last: 4 });
+        let found = [10_000, 10_001, 20_000].map(|it| timeline.at(it, 20_000));
+        assert_eq!(found, [Ok(2), uncertain, uncertain]);
+
+        timeline.note(5, 30_000);
+        timeline.note(6, 40_000);
+        let times = [10_000, 29_999, 30_000, 45_000, 900_000, 900_001];
+        let found = times.map(|it| timeline.at(it, 1_000_000));
+        assert_eq!(found, [Ok(2), uncertain, Ok(5), Ok(6), uncertain, Ok(6)]);
+    }
+
+    #[test]
+    fn a_slightly_slower_leader_causes_no_doubt() {
+        let timeline = timeline(&[(2, 10_000), (3, 9_000), (4, 11_000)]);
+        let found = [9_500, 10_000, 11_000].map(|it| timeline.at(it, 11_000));
+        assert_eq!(found, [1, 3, 4].map(Ok));
     }
 }

@@ -37,7 +37,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::Compact(_)
         | Op::Member(_)
         | Op::RaiseFeatureLevel(_)
-        | Op::ClusterVersion(_) => 0,
+        | Op::BackupRecord(_) => 0,
     }
 }
 
@@ -103,7 +103,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
         | Op::Noop
         | Op::Member(_)
-        | Op::ClusterVersion(_)
+        | Op::BackupRecord(_)
         | Op::RaiseFeatureLevel(_)
         | Op::Auth(_)
         | Op::Login(_)

@@ -17,6 +17,7 @@ use super::state::{State, Tables};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
+use quorate_base::feature_level::FeatureLevel;
 use quorate_storage::revision_log::{MetaKind, Recovered, Revision};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -46,7 +47,9 @@ pub(super) struct Rebuild {
     revision: i64,
     compacted: i64,
     members: Option<Bytes>,
+    /// The highest timestamp, and that of the last record.
     made_ms: u64,
+    last_ms: u64,
     timeline: Timeline,
     authors: Vec<Bytes>,
 }
@@ -67,6 +70,7 @@ impl Default for Rebuild {
             compacted: NEVER_COMPACTED,
             members: None,
             made_ms: 0,
+            last_ms: 0,
             timeline: Timeline::default(),
             authors: Vec::new(),
         }
@@ -131,7 +135,7 @@ impl Rebuild {
                 self.index.delete(start, end, (main, sub), location);
             }
             Recovered::Compaction { revision, made } => {
-                self.made_ms = self.made_ms.max(Made::from_bits(made).unix_ms);
+                self.stamped(made);
                 self.compacted = self.compacted.max(revision.cast_signed());
             }
             Recovered::Meta { kind, key, bytes } => {
@@ -173,9 +177,13 @@ impl Rebuild {
     }
 
     fn made(&mut self, revision: i64, made: u64) {
-        let unix_ms = Made::from_bits(made).unix_ms;
-        self.made_ms = self.made_ms.max(unix_ms);
-        self.timeline.note(revision, unix_ms);
+        self.stamped(made);
+        self.timeline.note(revision, self.last_ms);
+    }
+
+    fn stamped(&mut self, made: u64) {
+        self.last_ms = Made::from_bits(made).unix_ms;
+        self.made_ms = self.made_ms.max(self.last_ms);
     }
 
     fn add(&mut self, key: &[u8], version: Version) {
@@ -202,6 +210,9 @@ impl Rebuild {
         let authors = Authors::read(&self.authors).map_err(Fatal::UnreadableAuthors)?;
         // A compaction is never above the revision it was applied at.
         let revision = self.revision.max(self.compacted);
+        if members.feature_level >= FeatureLevel::TIMESTAMPS {
+            self.made_ms = self.last_ms;
+        }
         if revision > self.revision {
             // What was written at it is gone, so all that is known is that it was made by now.
             self.timeline.note(revision, self.made_ms);

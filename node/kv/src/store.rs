@@ -11,7 +11,7 @@ mod moves;
 
 use super::access::{Access, authorize};
 use super::alarms::{self, Alarm};
-use super::auth::{AuthOp, Row};
+use super::auth::{AuthOp, Row, SessionTime};
 use super::change::{Change, RangeDeletion};
 use super::command::{Applied, Command, Op, OpKind, RequestId, Response};
 use super::compactor::Compactor;
@@ -20,7 +20,7 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, Made};
+use super::provenance::{Authors, Made, TIME_ROW};
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
@@ -49,6 +49,7 @@ pub struct Store {
     /// How the command that is being applied records the deletion of a range.
     range_deletion: RangeDeletion,
     max_level: FeatureLevel,
+    session_time: SessionTime,
 }
 
 impl Store {
@@ -68,6 +69,7 @@ impl Store {
             lease_changes: Vec::new(),
             range_deletion: RangeDeletion::Whole,
             max_level: FeatureLevel::LATEST,
+            session_time: SessionTime::default(),
         };
         store.check_supported(store.feature_level())?;
         store.compactor().prune_all();
@@ -95,6 +97,16 @@ impl Store {
     pub fn support_up_to(&mut self, max: FeatureLevel) -> Result<(), Fatal> {
         self.max_level = self.max_level.min(max);
         self.check_supported(self.feature_level())
+    }
+
+    /// Sets the time from which new auth tokens expire. No replicated state depends on it.
+    pub fn set_session_time(&mut self, now: SessionTime) {
+        self.session_time = now;
+    }
+
+    /// Returns the timestamp of the last change, in milliseconds since 1970.
+    pub fn last_change_ms(&self) -> u64 {
+        self.shared.state.read().made_ms
     }
 
     /// Returns the feature level at which the next entry is applied.
@@ -257,8 +269,10 @@ impl Store {
         first: &SnapshotMeta,
         context: &Arc<[u8]>,
         bump: u64,
+        backup_record: &str,
     ) -> Result<(), Fatal> {
         self.shared.members.store(Arc::new(Members {
+            backup_record: self.reader().backup_record() + backup_record,
             feature_level: self.feature_level(),
             ..Members::default()
         }));
@@ -269,7 +283,7 @@ impl Store {
         if bump > 0 {
             let revision = self.revision().cast_unsigned() + bump;
             // The compaction may remove the last change, and its time must not be lost with it.
-            let unix_ms = self.shared.state.read().made_ms;
+            let unix_ms = self.last_change_ms();
             let made = Made { unix_ms, author: 0 }.to_bits();
             self.record(&Record::Compaction { revision, made });
             let mut status = self.reader().auth().status;
@@ -369,13 +383,12 @@ impl Store {
             }
             Op::Auth(op) => {
                 self.change_auth(op)?;
+                self.save_time(command);
                 Ok((self.revision(), Response::Done))
             }
             Op::Login(login) => {
-                self.shared
-                    .sessions
-                    .lock()
-                    .add(login.clone(), command.stamp_ms);
+                let mut sessions = self.shared.sessions.lock();
+                sessions.add(login.clone(), command.stamp_ms, self.session_time);
                 Ok((self.revision(), Response::LoggedIn(self.applied.index.0)))
             }
             Op::Lease(op) => {
@@ -384,9 +397,10 @@ impl Store {
             }
             Op::Keyspace(op) => {
                 let response = self.execute_keyspace(op, command)?;
+                self.save_time(command);
                 Ok((self.revision(), response))
             }
-            Op::Member(_) | Op::RaiseFeatureLevel(_) | Op::ClusterVersion(_) => {
+            Op::Member(_) | Op::RaiseFeatureLevel(_) | Op::BackupRecord(_) => {
                 let response = self.change_members(&command.op)?;
                 Ok((self.revision(), response))
             }
@@ -405,20 +419,32 @@ impl Store {
                 self.check_supported(*level)?;
                 members.feature_level = members.feature_level.max(*level);
             }
-            Op::ClusterVersion(version) => members.cluster_version.clone_from(version),
+            Op::BackupRecord(record) => members.backup_record.clone_from(record),
             _ => unreachable!("{op:?} does not change the membership row"),
         }
         self.save_members(members);
         Ok(response)
     }
 
-    /// When and by whom a command changes something: by the leader's clock, unless that has gone
-    /// back.
+    /// Returns when and by whom a command changes something. Below feature level 4, a timestamp
+    /// never decreases. From that level on, the leader decides whether it does.
     fn made(&mut self, command: &Command) -> Made {
-        let last_ms = self.shared.state.read().made_ms;
+        let is_clamped = self.feature_level() < FeatureLevel::TIMESTAMPS;
+        let floor_ms = if is_clamped { self.last_change_ms() } else { 0 };
         Made {
-            unix_ms: command.stamp_ms.max(last_ms),
+            unix_ms: command.stamp_ms.max(floor_ms),
             author: self.author(&command.caller),
+        }
+    }
+
+    /// Records the time of a command that has changed rows, so that a restore can place them.
+    fn save_time(&mut self, command: &Command) {
+        if self.feature_level() >= FeatureLevel::TIMESTAMPS {
+            self.record(&Record::Meta {
+                kind: MetaKind::Cluster,
+                key: TIME_ROW,
+                bytes: &command.stamp_ms.to_le_bytes(),
+            });
         }
     }
 

@@ -69,7 +69,7 @@ proptest! {
             cluster: ClusterInfo { uuid: [3; 16], id: 9 },
             members: ids.into_iter().map(|id| (id, member(id))).collect(),
             removed,
-            cluster_version: text.clone(),
+            backup_record: text.clone(),
             feature_level: quorate_base::feature_level::FeatureLevel(1 + u32::from(learner)),
         };
         let bytes = members.encode();

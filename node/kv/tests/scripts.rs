@@ -230,8 +230,11 @@ impl Runner {
                 String::new()
             }
             "at" => {
-                let revision = self.store().reader().revision_at(milliseconds(rest)?);
-                format!("revision {revision}\n")
+                let reader = self.store().reader();
+                match reader.revision_at(milliseconds(rest)?, u64::MAX) {
+                    Ok(revision) => format!("revision {revision}\n"),
+                    Err(between) => format!("{between:?}\n"),
+                }
             }
             _ => {
                 let key = rest.first().ok_or("of which key?")?;

@@ -3,10 +3,11 @@
 //! A request is encoded on the caller's thread and queued in the inbox. Its result returns through
 //! a oneshot channel. The handle does not depend on the member's role, or on disks or sockets.
 
+use crate::cluster_clock::Reading;
 use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::driver::event::Event;
 use crate::driver::inbox::{INBOX_REQUESTS_MAX, Refused, Urgency};
-use crate::driver::shared::Shared;
+use crate::driver::shared::{BackupReporter, Shared};
 use crate::driver::volume::Volume;
 use crate::ids::added_member_id;
 use crate::peer::{LeaseQuestion, MemberChange, MemberRequest};
@@ -45,10 +46,7 @@ impl Handle {
         credentials: Option<Credentials>,
         op: kv::Op,
     ) -> Result<kv::Applied, RequestError> {
-        let request = RequestId {
-            member: self.shared.boot_nonce,
-            counter: self.shared.next_request.fetch_add(1, Ordering::Relaxed),
-        };
+        let request = self.next_request();
         let command = Command {
             caller: caller.clone(),
             credentials,
@@ -64,6 +62,13 @@ impl Handle {
             _ => RequestError::TooManyOps,
         })?;
         self.submit(request.counter, command).await
+    }
+
+    fn next_request(&self) -> RequestId {
+        RequestId {
+            member: self.shared.boot_nonce,
+            counter: self.shared.next_request.fetch_add(1, Ordering::Relaxed),
+        }
     }
 
     /// Proposes an encoded command without checking it.
@@ -129,6 +134,39 @@ impl Handle {
     /// Returns the hold on records that are not archived yet, if continuous backup is enabled.
     pub fn backup_hold(&self) -> Option<&Arc<Hold>> {
         self.shared.backup_hold.as_ref()
+    }
+
+    /// Replaces the backup record in the replicated state. Only the leader can do that.
+    pub async fn set_backup_record(&self, record: String) -> Result<(), RequestError> {
+        let request = self.next_request();
+        let command = Command::new(request, kv::Op::BackupRecord(record)).encode();
+        self.submit(request.counter, command).await.map(drop)
+    }
+
+    /// Sets the function whose result this member sends to its followers while it leads.
+    pub fn set_backup_reporter(&self, reporter: BackupReporter) {
+        self.shared.backup_reports.lock().own = Some(reporter);
+    }
+
+    /// Returns the last report on the backup from a leader: its sender, its age in ms and itself.
+    pub fn last_backup_report(&self) -> Option<(u64, u64, Arc<[u8]>)> {
+        let (from, at_ms, report) = self.shared.backup_reports.lock().heard.clone()?;
+        Some((from, self.shared.now_ms() - at_ms, report))
+    }
+
+    /// Asks the leader, which may be this member, to check the backup archive.
+    pub fn request_backup_check(&self) {
+        self.shared.backup_reports.lock().is_wanted = true;
+    }
+
+    /// Returns whether a check was requested since the last call. Only the leader may call it.
+    pub fn take_backup_request(&self) -> bool {
+        std::mem::take(&mut self.shared.backup_reports.lock().is_wanted)
+    }
+
+    /// Returns the time of day that this member trusts, which survives a jump of its wall clock.
+    pub fn time(&self) -> Reading {
+        self.shared.read_time()
     }
 
     /// Where the member stands; replaced after every turn of its loop that changed something.

@@ -25,6 +25,7 @@
 //! gRPC.
 
 pub mod auto_compaction;
+mod cluster_clock;
 pub mod config;
 mod core;
 mod driver;
@@ -43,6 +44,7 @@ pub mod tls;
 pub mod transport;
 mod types;
 
+pub use cluster_clock::Reading;
 pub use driver::history::{HISTORY_DIR, RESTORE_DIR, remove_tree};
 pub use handle::Handle;
 pub use lifecycle::error::LifecycleError;
@@ -52,6 +54,6 @@ pub use lifecycle::running::Running;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use types::{
-    AdminError, Bootstrap, Join, MemberStatus, MembershipView, Origin, Phase, Recover,
+    AdminError, Bootstrap, Handover, Join, MemberStatus, MembershipView, Origin, Phase, Recover,
     RequestError, Role, Versions,
 };

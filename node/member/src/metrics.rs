@@ -108,6 +108,10 @@ families! {
             "Latest result of each health check.";
         pub healthchecks: counter_vec "etcd_server_healthchecks_total" ["type", "name", "status"]
             "Health checks by result.";
+        pub clock_skew: gauge "quorate_clock_skew_seconds"
+            "How far this machine's clock is ahead of the cluster's time, or behind it if negative.";
+        pub timestamp_lead: gauge "quorate_clock_timestamp_lead_seconds"
+            "How far the timestamp of the last revision is in the future.";
         pub feature_level: gauge "quorate_feature_level"
             "The cluster's feature level, as known to this member.";
         pub has_leader: gauge "etcd_server_has_leader"

@@ -366,15 +366,21 @@ pub struct Bootstrap {
 }
 
 /// The data that a new cluster starts with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// No data.
     Empty,
     /// The revision log in [`RESTORE_DIR`](crate::RESTORE_DIR).
-    Restored {
-        /// The amount by which the revision increases.
-        bump: u64,
-    },
+    Restored(Handover),
+}
+
+/// How restored data changes when a new cluster takes it over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Handover {
+    /// The amount by which the revision increases.
+    pub bump: u64,
+    /// Is appended to the backup record, and tells the new cluster where its data came from.
+    pub backup_record: String,
 }
 
 /// `Join`: this node becomes a member that has been added to a running cluster.

@@ -97,7 +97,7 @@ impl Client {
         service
             .handle
             .reader()?
-            .session(&Sha256::digest(secret).into(), service.unix_ms())
+            .session(&Sha256::digest(secret).into(), service.now_ms())
     }
 
     pub(super) async fn hashing<T: Send + 'static>(

@@ -5,7 +5,7 @@ use super::errors::{Code, Status};
 use super::kv::propose;
 use super::permissions::Request;
 use quorate_backup::restore::{self, Progress, Restorer};
-use quorate_backup::upload::{Archiver, Keeping, Report};
+use quorate_backup::upload::{Archiver, Health, Keeping, Report};
 use quorate_base::env::threads::offload;
 use quorate_kv::Op;
 use quorate_member::{AdminError, Bootstrap, Origin, Phase, RequestError};
@@ -16,23 +16,39 @@ use std::time::Duration;
 const WAIT_POLL: Duration = Duration::from_millis(50);
 /// After how many of those checks it makes the member upload again.
 const POLLS_PER_HURRY: u32 = 20;
+/// How many of them a status call waits for the leader's check of the archive.
+const STATUS_POLLS: u32 = 40;
+/// If that takes longer, a check of this age counts too.
+const CHECK_AGE_MS_MAX: u64 = 6_000;
 
 impl Call<'_> {
-    /// Returns the URL and the state of the archive, or `None` if backup is off.
+    /// Returns the URL and the state of the archive after a recent check, or `None` if backup is
+    /// off.
     pub async fn backup_status(self) -> Result<Option<(String, Report)>, Status> {
         let _room = self.enter(Request::BackupStatus).await?;
         let service = &self.client.service;
-        service
-            .config
-            .backups
-            .archiver
-            .iter()
-            .for_each(|it| it.refresh());
-        Ok(service.backup_report())
+        let Some(archiver) = &service.config.backups.archiver else {
+            return Ok(None);
+        };
+        let (mut report, began_ms) = (archiver.report(), service.now_ms());
+        for _ in 0..STATUS_POLLS {
+            if report.is_recent(service.now_ms() - began_ms) {
+                break;
+            }
+            archiver.refresh();
+            service.clock.timer(WAIT_POLL).await;
+            report = archiver.report();
+        }
+        if !report.is_recent(CHECK_AGE_MS_MAX) && report.health != Health::Unknown {
+            let why = "the leader is still checking the archive, or cannot reach it. Try again";
+            (report.health, report.problem) = (Health::Unknown, Some(why.to_owned()));
+        }
+        Ok(Some((archiver.url().to_owned(), report)))
     }
 
-    /// Waits until every write that was acknowledged before the call can be restored.
-    pub async fn await_backup(self) -> Result<(String, Report), Status> {
+    /// Waits until a listing shows that every write that was acknowledged before the call can be
+    /// restored. With `needs_base`, that must be from a base which is newer than the call.
+    pub async fn await_backup(self, needs_base: bool) -> Result<(String, Report), Status> {
         let _room = self.enter(Request::Maintenance).await?;
         let (service, archiver) = (&self.client.service, self.client.service.archiver()?);
         // Only a log that is uploaded after the call can reach a new entry.
@@ -40,23 +56,20 @@ impl Call<'_> {
         let log = self.client.fresh_reader(Request::Maintenance).await?.log();
         let index = log.snapshotter().newest_mark().applied.index.0;
         drop(log);
-        let mut polls = 0_u32;
+        let (base_index, mut polls) = (if needs_base { index } else { 0 }, 0_u32);
         loop {
             if polls.is_multiple_of(POLLS_PER_HURRY) {
-                archiver.hurry();
+                archiver.hurry(base_index);
+                archiver.refresh();
             }
             service.clock.timer(WAIT_POLL).await;
             polls += 1;
             service.check_joined(&service.member())?;
-            let report = archiver.report();
-            if report.bases.is_some() && report.end.is_some_and(|it| it.1.position.index >= index) {
-                return Ok((archiver.url().to_owned(), report));
-            }
-            // An earlier failure may have been fixed just before the call.
-            if let (true, Some(problem)) = (report.is_failing, report.problem)
-                && polls > 2 * POLLS_PER_HURRY
-            {
-                return Err(rejected(&problem));
+            match archiver.restorable(index, base_index) {
+                Ok(report) => return Ok((archiver.url().to_owned(), report)),
+                // An earlier failure may have been fixed just before the call.
+                Err(Some(why)) if polls > 2 * POLLS_PER_HURRY => return Err(rejected(&why)),
+                Err(_) => {}
             }
         }
     }
@@ -92,15 +105,18 @@ impl Call<'_> {
         }
         let restorer = service.restorer().ok_or_else(not_unjoined)?;
         let taker = Arc::clone(restorer);
-        let bump = offload(move || taker.take(&position))
+        let how = offload(move || taker.take(&position))
             .await
             .ok_or(RequestError::Stopped)?;
-        let origin = Origin::Restored {
-            bump: bump.map_err(invalid)?,
-        };
+        let origin = Origin::Restored(how.map_err(invalid)?);
         let result = service.handle.bootstrap_from(bootstrap, origin).await;
-        // After a failure the data may be gone, so the next request restores it again.
-        result.inspect_err(|_| restorer.abort()).map(|()| false)
+        // After a failure the data may have moved, so the next request looks for it again.
+        result.inspect_err(|_| restorer.abort())?;
+        let restorer = Arc::clone(restorer);
+        if let Some(Err(error)) = offload(move || restorer.complete()).await {
+            tracing::warn!(%error, "failed to delete the standby's file SOURCE, which is harmless");
+        }
+        Ok(false)
     }
 }
 

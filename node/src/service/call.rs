@@ -223,9 +223,9 @@ impl Service {
         self.handle.run_turns().await;
     }
 
-    /// Returns the wall-clock time, in milliseconds since the Unix epoch.
+    /// Returns the time that the member trusts, in milliseconds since the Unix epoch.
     pub fn unix_ms(&self) -> u64 {
-        self.clock.unix_ms()
+        self.handle.time().unix_ms
     }
 
     pub(super) fn now_ms(&self) -> u64 {

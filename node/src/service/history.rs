@@ -1,10 +1,10 @@
 //! Quorate's History service, which reports the time and author of revisions.
 
 use super::call::Call;
-use super::errors::{self, Status};
+use super::errors::{self, Code, Status};
 use super::permissions::Request;
 use bytes::Bytes;
-use quorate_kv::{Interval, KeyChange, Revision};
+use quorate_kv::{Interval, KeyChange, Revision, Uncertain};
 
 impl Call<'_> {
     /// What this member takes for the time, ms since 1970.
@@ -27,7 +27,15 @@ impl Call<'_> {
         let _room = self.enter(Request::RevisionAt).await?;
         let service = &self.client.service;
         service.handle.read_barrier().await?;
-        Ok(service.reader()?.revision_at(unix_ms))
+        let found = service.reader()?.revision_at(unix_ms, service.unix_ms());
+        found.map_err(|Uncertain { first, last }| {
+            let why = format!(
+                "quorate: the revision at that time is not known, because a leader's clock was \
+                 wrong. Choose a revision instead. Those after {first} and up to {last} have wrong \
+                 timestamps"
+            );
+            Status::new(Code::OutOfRange, why)
+        })
     }
 
     /// The last changes of a key, the newest first; at most `limit`. With them the point of

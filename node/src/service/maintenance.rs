@@ -20,6 +20,10 @@ pub struct Standing {
     pub shortage: Option<Shortage>,
     pub alarms: Vec<Alarm>,
     pub inflight_requests: usize,
+    /// How far this machine's clock is ahead of the time that the member uses.
+    pub clock_skew_ms: i64,
+    /// How far the last timestamp is in the future, if that is more than clocks usually differ.
+    pub timestamp_lead_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +51,21 @@ pub enum Shortage {
 }
 
 impl Standing {
+    /// A wrong clock is not among the errors, because the member still serves.
+    pub fn clock_warning(&self) -> Option<String> {
+        match (self.clock_skew_ms / 1000, self.timestamp_lead_ms / 1000) {
+            (0, 0) => None,
+            (0, lead_s) => Some(format!(
+                "the last revision has a timestamp {lead_s} s in the future. If the clocks are \
+                 right, the next write corrects that, from feature level 4 on"
+            )),
+            (skew_s, _) => Some(format!(
+                "its machine's clock is off by {skew_s} s, compared with the other members or with \
+                 its own earlier time. Synchronize the clocks with NTP"
+            )),
+        }
+    }
+
     pub fn errors(&self) -> Vec<String> {
         let mut errors = Vec::new();
         if self.member.leader == 0 {
@@ -82,8 +101,14 @@ impl Service {
 
     /// Where this member stands. Asks nobody else.
     pub fn standing(&self) -> Standing {
-        let reader = self.handle.reader();
+        let (reader, time) = (self.handle.reader(), self.handle.time());
+        let last_ms = reader.as_ref().map_or(0, |it| it.last_change_ms());
+        let lead_ms = last_ms.checked_sub(time.unix_ms);
         Standing {
+            clock_skew_ms: time.skew_ms,
+            timestamp_lead_ms: lead_ms
+                .filter(|it| *it > quorate_kv::CLOCK_TOLERANCE_MS)
+                .unwrap_or(0),
             member: self.handle.status(),
             stored: reader.map(|reader| {
                 let sizes = reader.sizes();

@@ -7,12 +7,16 @@ use quorate_member::Role;
 impl Service {
     /// Refreshes the state gauges and returns all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> String {
-        picture(self, &self.standing());
+        let standing = self.standing();
+        picture(self, &standing);
         volume(self);
         let backups = &self.config.backups;
         backups.archiver.iter().for_each(|it| it.update_metrics());
         backups.restorer.iter().for_each(|it| it.update_metrics());
         let of = &self.metrics.server;
+        of.clock_skew.set(standing.clock_skew_ms / 1000);
+        of.timestamp_lead
+            .set(signed(standing.timestamp_lead_ms / 1000));
         let comparison = self.config.comparison;
         for (name, stage, is_on) in [
             ("InitialCorruptCheck", "ALPHA", comparison.at_start),

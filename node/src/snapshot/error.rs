@@ -34,8 +34,8 @@ pub enum Error {
     /// The data directory path exists and is not an empty, readable directory.
     #[error("{0:?} exists and is not an empty directory: move it, or choose another --data-dir")]
     Occupied(PathBuf),
-    /// The restored data could not be renamed to the data directory path.
-    #[error("{0:?} cannot be replaced: {1}. If it is a mount point, use a subdirectory of it")]
+    /// The restored data could not be moved into the data directory.
+    #[error("cannot move the restored data from its subdirectory into {0:?}: {1}")]
     Rename(PathBuf, io::Error),
     /// An I/O operation failed, such as reading the snapshot or creating a directory.
     #[error(transparent)]

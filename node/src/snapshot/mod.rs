@@ -1,7 +1,6 @@
 //! Inspects Quorate and etcd snapshot files, and restores them to a data directory.
 //!
-//! It works offline, on files only. A restore builds the directory under a temporary name and
-//! renames it when it is complete, so a member never starts from a partial restore.
+//! It works offline, on files only. A member never starts from a partial restore.
 
 mod bolt;
 mod error;
@@ -12,9 +11,10 @@ pub use error::Error;
 // For the `quorate` binary. It is not part of the library's API.
 #[doc(hidden)]
 pub use staging::Staging;
+pub(crate) use staging::unfinished;
 
 use crate::config::NodeConfig;
-use quorate_backup::restore::Destination;
+use quorate_backup::restore::{Destination, handover};
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Import, Revision, Store};
 use quorate_member::HISTORY_DIR;
@@ -102,7 +102,7 @@ impl Snapshot {
     /// # Errors
     /// Nothing is left behind then.
     pub fn restore(self, member: &NodeConfig, bump: u64) -> Result<Summary, Error> {
-        self.restore_in(Staging::new(member)?, bump)
+        self.restore_in(Staging::new(member, false)?, bump)
     }
 
     /// Like [`Snapshot::restore`], for the `quorate` binary, which needs to know the directories.
@@ -110,7 +110,7 @@ impl Snapshot {
     pub fn restore_in(self, staging: Staging, bump: u64) -> Result<Summary, Error> {
         let source = format!("{:x?}", self.digest);
         self.unpack(staging.destination())?;
-        staging.finish(&source, bump)
+        staging.finish(&source, |revision| handover(None, revision, bump))
     }
 
     fn unpack(mut self, to: &Destination) -> Result<(), Error> {

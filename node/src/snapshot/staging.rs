@@ -1,16 +1,43 @@
-//! Builds a restored data directory under a temporary name, and renames it when it is complete.
+//! Builds a restored member in a subdirectory of its data directory, and moves it up when it is
+//! complete. The data directory can therefore be a mount point or a symbolic link.
+//!
+//! A member does not start while that subdirectory exists, so it never sees a partial restore.
 
 use super::{BUMP_MAX, Error, Summary};
 use crate::config::{InitialMember, InitialState, NodeConfig, Start};
-use quorate_backup::restore::Destination;
+use quorate_backup::restore::{Destination, Standby};
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_base::env::{Disk, Rng};
-use quorate_member::{HISTORY_DIR, LifecycleError, WAL_DIR, adopt_history, from_static_list};
+use quorate_member::{
+    HISTORY_DIR, Handover, LifecycleError, WAL_DIR, adopt_history, from_static_list,
+};
 use quorate_storage::DataDir;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// The subdirectory while the restore runs, and while its complete content is moved up.
+const RESTORING: &str = "restoring";
+const RESTORED: &str = "restored";
+
+/// Returns why no member can start in this directory, if a restore has not finished there.
+pub(crate) fn unfinished(dir: &Path) -> Option<String> {
+    let (restoring, restored) = (dir.join(RESTORING), dir.join(RESTORED));
+    if restored.is_dir() {
+        return Some(format!(
+            "a restore was interrupted in its last step. Move the files in {restored:?} to \
+             {dir:?}, and remove that directory"
+        ));
+    }
+    restoring.is_dir().then(|| {
+        format!(
+            "{dir:?} holds a standby or an unfinished restore. Let `quorate snapshot restore` \
+             finish, or run it again. To discard that data, delete {restoring:?}"
+        )
+    })
+}
 
 /// A restored log, which is moved into `--wal-dir` when it is complete.
 struct WalScratch {
@@ -37,22 +64,107 @@ impl WalScratch {
     }
 }
 
-/// A data directory that is being restored. Dropping it leaves nothing behind.
+/// The subdirectory, which is locked. Dropping it deletes it, unless it holds a standby's data.
+struct Scratch {
+    target: PathBuf,
+    /// Whether this process has created the data directory itself.
+    is_new: bool,
+    /// Set for a standby.
+    kept: Option<Destination>,
+    _lock: File,
+}
+
+impl Scratch {
+    fn new(target: PathBuf) -> Result<Self, Error> {
+        let is_new = !target.exists();
+        if is_new && target.is_symlink() {
+            let why = format!("{target:?} is a link to a directory that does not exist. Create it");
+            return Err(io::Error::other(why).into());
+        }
+        let is_foreign = |it: io::Result<fs::DirEntry>| {
+            !it.is_ok_and(|it| it.file_name() == RESTORING || it.file_name() == "lost+found")
+        };
+        if !is_new && fs::read_dir(&target).map_or(true, |mut all| all.any(is_foreign)) {
+            return Err(Error::Occupied(target));
+        }
+        target.parent().map(fs::create_dir_all).transpose()?;
+        let path = target.join(RESTORING);
+        let created = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path);
+        created.map_err(|error| io::Error::other(format!("cannot create {path:?}: {error}")))?;
+        let lock = File::open(&path)?;
+        lock.try_lock()
+            .map_err(|_| io::Error::other(format!("another restore is using {target:?}")))?;
+        Ok(Self {
+            target,
+            is_new,
+            kept: None,
+            _lock: lock,
+        })
+    }
+
+    fn path(&self) -> PathBuf {
+        self.target.join(RESTORING)
+    }
+
+    /// Deletes what an earlier attempt has left, except for the copies of a standby.
+    fn clear(&self) -> io::Result<()> {
+        for entry in fs::read_dir(self.path())? {
+            let (name, path) = entry.map(|it| (it.file_name(), it.path()))?;
+            let is_copy = name == HISTORY_DIR || name.to_string_lossy().starts_with("restore.");
+            if !(is_copy && self.kept.is_some()) {
+                fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_up(&self) -> io::Result<()> {
+        let (complete, target) = (self.target.join(RESTORED), File::open(&self.target)?);
+        fs::rename(self.path(), &complete)?;
+        target.sync_all()?;
+        for entry in Vec::from_iter(fs::read_dir(&complete)?) {
+            let entry = entry?;
+            fs::rename(entry.path(), self.target.join(entry.file_name()))?;
+        }
+        target.sync_all()?;
+        fs::remove_dir(complete)?;
+        target.sync_all()?;
+        match self.is_new {
+            true => File::open(self.target.join(".."))?.sync_all(),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if !self.kept.as_ref().is_some_and(Standby::exists) {
+            // After a successful restore, the first is gone and the second is not empty.
+            drop(fs::remove_dir_all(self.path()));
+            drop(self.is_new.then(|| fs::remove_dir(&self.target)));
+        }
+    }
+}
+
+/// A data directory that is being restored.
 pub struct Staging {
     member: NodeConfig,
     initial_cluster: Vec<InitialMember>,
     /// Distinguishes this restore from any other of the same data.
     life: String,
-    target: PathBuf,
     dir: DataDir,
     to: Destination,
     wal: Option<WalScratch>,
-    scratch: tempfile::TempDir,
+    scratch: Scratch,
 }
 
 impl Staging {
-    /// Checks the member's flags and its directories, before anything is downloaded.
-    pub fn new(member: &NodeConfig) -> Result<Self, Error> {
+    /// Checks the member's flags and its directories, before anything is downloaded. A standby's
+    /// data outlives a failure, and the next standby resumes it.
+    pub fn new(member: &NodeConfig, is_standby: bool) -> Result<Self, Error> {
         let Start::Static {
             initial_cluster,
             state: InitialState::New,
@@ -62,12 +174,6 @@ impl Staging {
             return Err(Error::NoNewCluster);
         };
         let target = std::path::absolute(&member.data_dir)?;
-        let is_free = match fs::read_dir(&target) {
-            Ok(mut entries) => entries.next().is_none(),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        let parent = target.parent().filter(|_| is_free);
-        let parent = parent.ok_or_else(|| Error::Occupied(target.clone()))?;
         // Two lives of a cluster under one identity would mix their logs. Members that are restored
         // apart have only the token to tell this life from another of the same file.
         let is_alone = initial_cluster.iter().all(|it| it.name == member.name);
@@ -84,15 +190,24 @@ impl Staging {
             &life,
         )
         .map_err(LifecycleError::from)?;
-
-        fs::create_dir_all(parent)?;
-        let scratch = tempfile::TempDir::with_prefix_in("restoring-", parent)?;
-        let made = scratch.path().join("data");
         let wal = crate::data_dir::separate_wal_dir(member);
         if let Some(inside) = wal.as_ref().filter(|dir| dir.starts_with(&target)) {
             let why = format!("--wal-dir {inside:?} is inside the data directory; remove the flag");
             return Err(io::Error::other(why).into());
         }
+
+        let mut scratch = Scratch::new(target)?;
+        let made = scratch.path();
+        let found = Destination::new(Arc::new(RealDisk::new(&made)), HISTORY_DIR, 0);
+        let has_standby = Standby::exists(&found);
+        scratch.kept = Some(found).filter(|_| is_standby || has_standby);
+        if has_standby && !is_standby {
+            let why = format!(
+                "{made:?} holds the data of a standby. Add --follow to resume it, or delete it"
+            );
+            return Err(io::Error::other(why).into());
+        }
+        scratch.clear()?;
         let wal = wal.map(WalScratch::new).transpose()?;
         let disk: Arc<dyn Disk> = Arc::new(match &wal {
             Some(wal) => RealDisk::new(&made).with_outlier(WAL_DIR, wal.scratch.path())?,
@@ -103,7 +218,6 @@ impl Staging {
             member: member.clone(),
             initial_cluster: initial_cluster.clone(),
             life,
-            target,
             to: Destination::new(disk, HISTORY_DIR, dir.boot_nonce()),
             dir,
             wal,
@@ -116,31 +230,38 @@ impl Staging {
         &self.to
     }
 
-    /// Returns the directories that dropping this deletes.
-    pub fn temporary_dirs(&self) -> impl Iterator<Item = &Path> {
-        let wal = self.wal.iter().map(|it| it.scratch.path());
-        wal.chain([self.scratch.path()])
+    /// Returns the directories that dropping this deletes in any case.
+    pub fn temporary_dirs(&self) -> Vec<PathBuf> {
+        let wal = self.wal.iter().map(|it| it.scratch.path().to_owned());
+        let own = match (&self.scratch.kept, self.scratch.is_new) {
+            (Some(_), _) => None,
+            (None, true) => Some(self.scratch.target.clone()),
+            (None, false) => Some(self.scratch.path()),
+        };
+        wal.chain(own).collect()
     }
 
     /// Creates the member. `source` identifies the data, so that members which were restored from
-    /// different data reject each other.
-    pub fn finish(mut self, source: &str, bump: u64) -> Result<Summary, Error> {
+    /// different data reject each other. `how` gets the revision of the data.
+    pub fn finish(
+        mut self,
+        source: &str,
+        how: impl FnOnce(u64) -> Handover,
+    ) -> Result<Summary, Error> {
+        let (store, summary) = super::summarize(&self.to)?;
+        let mut how = how(summary.revision.cast_unsigned());
         let (name, urls) = (&self.member.name, &self.member.advertise_peer_urls);
-        let token = format!("{} {source} {bump}", self.life);
+        let token = format!("{} {source} {}", self.life, how.bump);
         let new = from_static_list(name, urls, &self.initial_cluster, &token)
             .map_err(LifecycleError::from)?;
-        let (store, summary) = super::summarize(&self.to)?;
-        adopt_history(
-            &self.to.disk,
-            &mut self.dir,
-            store,
-            &new,
-            bump.min(BUMP_MAX),
-        )?;
-        let (made, target) = (self.scratch.path().join("data"), self.target);
+        how.bump = how.bump.min(BUMP_MAX);
+        adopt_history(&self.to.disk, &mut self.dir, store, &new, &how)?;
+        let (made, target) = (self.scratch.path(), &self.scratch.target);
         self.wal.map(|wal| wal.finish(&made)).transpose()?;
-        fs::rename(made, &target).map_err(|source| Error::Rename(target.clone(), source))?;
-        File::open(target.join(".."))?.sync_all()?;
+        let moved = self.scratch.move_up();
+        moved.map_err(|source| Error::Rename(target.clone(), source))?;
+        let done = Destination::new(Arc::new(RealDisk::new(target)), HISTORY_DIR, 0);
+        done.forget_source().map_err(io::Error::other)?;
         Ok(summary)
     }
 }

@@ -99,15 +99,16 @@ codec! {
 
 /// Version 2 appends the feature level. It is not written at the first level, so that a version
 /// that reads only version 1 can still open the directory. Version 3 has the same fields, and marks
-/// a directory that can hold keyspaces.
+/// a directory that can hold keyspaces. Version 4 marks one in which timestamps can decrease.
 impl Small for IdentityRecord {
     const MAGIC: [u8; 7] = *b"QRT-IDN";
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
 
     fn version(&self) -> u8 {
         match self.feature_level {
             FeatureLevel::FIRST => 1,
             FeatureLevel::BOUNDED_AUTH => 2,
+            FeatureLevel::KEYSPACES => 3,
             _ => Self::VERSION,
         }
     }
@@ -719,7 +720,7 @@ mod tests {
         drop(open(root.path()).unwrap());
         let path = root.path().join("identity.copy");
         let mut bytes = std::fs::read(&path).unwrap();
-        bytes[7] = 4;
+        bytes[7] = 5;
         let length = 16 + bytes[12] as usize;
         let crc = crc32c_append(crc32c(&bytes[..8]), &bytes[12..length]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
@@ -728,7 +729,7 @@ mod tests {
         assert!(
             refused
                 .to_string()
-                .contains("has on-disk format 5, and this version of Quorate uses format 4"),
+                .contains("has on-disk format 6, and this version of Quorate uses format 5"),
             "{refused}"
         );
     }

@@ -63,7 +63,8 @@ pub enum BackupHealth {
     Denied,
     /// The bucket does not respond, or responds with another error.
     Unreachable,
-    /// The credentials, the CA or the encryption keys are missing or invalid.
+    /// The credentials, the CA or the encryption keys are missing or invalid, or another cluster
+    /// writes to the same URL.
     Misconfigured,
 }
 

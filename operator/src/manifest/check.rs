@@ -286,7 +286,7 @@ fn expectation(pattern: &str) -> String {
             "is not a lower-case UUID, as `status.clusterUUID` shows it",
         ),
         (
-            "T[0-2][0-9]:",
+            "[T ][0-2][0-9]:",
             "is not a revision or a time; write it as in `2026-01-31T14:30:00Z`",
         ),
         ("[KMGT]i", "is not a size; write it as in `512Mi` or `512M`"),

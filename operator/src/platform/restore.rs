@@ -84,14 +84,22 @@ impl Source {
     }
 }
 
-/// Returns the entries of a Secret that are text. No credential is binary.
+/// Returns the entries of a Secret as text. Only an encryption key can be binary.
 fn texts(
     secrets: &BTreeMap<String, Secret>,
     name: &str,
 ) -> Result<BTreeMap<String, String>, String> {
     let secret = secrets.get(name);
     let secret = secret.ok_or_else(|| unusable(name, "does not exist"))?;
-    let text = |(key, value): (&str, _)| Some((key.to_owned(), str::from_utf8(value).ok()?.into()));
+    let text = |(key, value): (&str, &[u8])| match str::from_utf8(value) {
+        Ok(text) => Some((key.to_owned(), text.to_owned())),
+        Err(_) if key == KEYS && value.len() == 32 => {
+            let digits = value.iter().flat_map(|it| [it >> 4, it & 15]);
+            let digits = digits.filter_map(|it| char::from_digit(it.into(), 16));
+            Some((key.to_owned(), digits.collect()))
+        }
+        Err(_) => None,
+    };
     Ok(entries(secret).into_iter().filter_map(text).collect())
 }
 

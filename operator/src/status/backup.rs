@@ -116,7 +116,7 @@ pub(super) fn condition(inputs: &Inputs) -> Finding {
         (Some(BackupHealth::Lagging), _) => ("Lagging", "The backup is behind"),
         (Some(BackupHealth::Denied), _) => ("Denied", "The backup is denied access"),
         (Some(BackupHealth::Unreachable), _) => ("Unreachable", "The backup cannot be written"),
-        (Some(BackupHealth::Misconfigured), _) => ("Misconfigured", "The backup cannot start"),
+        (Some(BackupHealth::Misconfigured), _) => ("Misconfigured", "The backup is misconfigured"),
     };
     let problem = status.problem.map(|it| format!(": {it}"));
     let message = format!("{summary}{}.", problem.unwrap_or_default());

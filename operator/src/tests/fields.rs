@@ -317,7 +317,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
     // Without the annotations, which have a digest of the whole spec.
     let set = set(&inputs).expect("rendered").body["spec"].clone();
     let mut objects = render(&inputs).expect("rendered");
-    objects.extend(verification(&inputs).expect("rendered"));
+    objects.extend(verification(&inputs, None).expect("rendered"));
     Ok((desired, objects, set))
 }
 

@@ -12,14 +12,14 @@ use super::threads::BEGINNING_MS;
 use super::world::{Stage, World, sleep_ms};
 use crate::violation::{Violation, ensure};
 use quorate_backup::restore::{Destination, Restored, Standby, restore};
-use quorate_backup::upload::{Report, Tuning};
+use quorate_backup::upload::{Health, Report, Tuning};
 use quorate_backup::{Archive, Catalog, Error, Selector, Span, Target, TimelineName, verify};
-use quorate_base::env::Rng;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::{SimDisk, Tape};
+use quorate_base::env::{Bucket as _, Rng};
 use quorate_kv::RangeRequest;
 use quorate_node::client::Terms;
-use quorate_node::config::Backup;
+use quorate_node::config::{Backup, InitialMember, InitialState, Start};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -81,6 +81,7 @@ impl Backups {
             survey_ms: one_of(&[4000, 60_000]),
             base_age_ms: one_of(&[4000, 12_000, 600_000]),
             base_logs: 100,
+            base_pause_ms: 2000,
         };
         let settings = Backup {
             url: URL.to_owned(),
@@ -179,7 +180,7 @@ impl Backups {
         for (timeline, spans) in &spans {
             seen.extend(spans.last().map(|span| Seen {
                 at_ms: world.now_ms(),
-                written_ms: *timeline.written_ms.start(),
+                written_ms: self.bucket.created_ms(&timeline.name.to_string()),
                 timeline: timeline.name,
                 index: span.to.position.index,
             }));
@@ -250,7 +251,11 @@ impl Backups {
         let last = copy_from(world, machine).cast_unsigned();
         world.eventually(CATCH_UP_MS_MAX, || {
             let waited = machine.ask(|client| async move {
-                client.call(Terms::default()).await_backup().await.map(drop)
+                client
+                    .call(Terms::default())
+                    .await_backup(false)
+                    .await
+                    .map(drop)
             });
             ensure(matches!(waited, Some(Ok(()))), "archive-reaches", || {
                 format!(
@@ -277,26 +282,81 @@ impl Backups {
             )
         })?;
         compare(world, &to, &promoted)?;
-        let (to, newest) = (
-            destination(&SimDisk::new(0), tape),
-            promoted.timeline.map(|it| it.to_string()),
-        );
-        let verified = verify::verify(
-            &copy,
-            newest.as_deref(),
-            tape.chance(100),
-            &to,
-            &mut |_, _| Ok(()),
-        );
+        let to = destination(&SimDisk::new(0), tape);
+        let verified = verify::verify(&copy, None, tape.chance(100), &to, &mut |_, _| Ok(()));
         compare(
             world,
             &to,
             &verified.map_err(failed("the verification"))?.restored,
         )?;
+        if tape.chance(250) {
+            self.check_recreated(world, machine, tape)?;
+        }
+        check_reads(world, machine, tape)?;
         copies.push(copy);
         copies
             .iter()
             .try_for_each(|copy| check_restores(world, copy, tape))
+    }
+
+    /// Starts a member with an empty disk and the same flags, on a copy of the bucket. It must
+    /// report the old timelines, delete none of them, and not take their place.
+    fn check_recreated(
+        &self,
+        world: &World,
+        old: &Machine,
+        tape: &mut Tape,
+    ) -> Result<(), Violation> {
+        let (bucket, machine) = (
+            self.bucket.freeze(),
+            old.fork(SimDisk::new(0), tape.next_u64()),
+        );
+        let (archive, store) = (
+            self.archive(&bucket),
+            old.program.lock().clone().and_then(|it| it.store),
+        );
+        let list = || {
+            let folders = bucket.children().expect("a copy never fails").into_iter();
+            Vec::from_iter(
+                folders
+                    .flat_map(|it| bucket.list(&it, None, None))
+                    .flatten(),
+            )
+        };
+        let before = list();
+        machine.disk.set_capacity(64 << 20);
+        if let Some(program) = &mut *machine.program.lock() {
+            program.store = store.map(|it| Store {
+                archive: archive.clone(),
+                ..it
+            });
+            program.config.start = Start::Static {
+                initial_cluster: vec![InitialMember {
+                    name: program.config.name.clone(),
+                    peer_url: program.config.advertise_peer_urls[0].clone(),
+                }],
+                state: InitialState::New,
+                token: "simulated".to_owned(),
+            };
+        }
+        machine.start();
+        // A member without peers applies the retention only after a minute.
+        let ran = world.run_for(80_000);
+        let report = machine.backup_report();
+        machine.kill();
+        ran?;
+        let (after, to) = (list(), destination(&SimDisk::new(0), tape));
+        let restored = restore(&archive, &Selector::default(), &to, &mut |_, _| Ok(()));
+        let is_safe = before
+            .iter()
+            .all(|it| after.iter().any(|kept| kept.name == it.name))
+            && report
+                .as_ref()
+                .is_some_and(|it| it.health == Health::Misconfigured)
+            && matches!(restored, Err(Error::Target(_)));
+        ensure(is_safe, "archive-keeps", || {
+            format!("a recreated cluster reports {report:?}, and a restore gives {restored:?}")
+        })
     }
 }
 
@@ -304,9 +364,13 @@ impl Backups {
 fn hurry(world: &World, tape: &mut Tape) {
     while world.pause(tape, 8000) {
         let machine = world.any_machine(tape);
-        machine.ask(
-            |client| async move { client.call(Terms::default()).await_backup().await.is_ok() },
-        );
+        machine.ask(|client| async move {
+            client
+                .call(Terms::default())
+                .await_backup(false)
+                .await
+                .is_ok()
+        });
     }
 }
 
@@ -348,7 +412,9 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
     for timeline in &catalog.timelines {
         for Span { from, to } in timeline.spans() {
             let revision = Target::Revision(tape.between(from.revision, to.revision));
-            let time = (world.options.clocks == 0)
+            let time = world
+                .options
+                .has_true_times()
                 .then(|| Target::Time(tape.between(from.unix_ms, to.unix_ms)));
             for target in [revision].into_iter().chain(time) {
                 let (into, timeline) = (
@@ -357,10 +423,20 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
                 );
                 let restored = restore(
                     archive,
-                    &Selector { target, timeline },
+                    &Selector {
+                        target,
+                        timeline,
+                        now_ms: None,
+                    },
                     &into,
                     &mut |_, _| Ok(()),
                 );
+                if restored
+                    .as_ref()
+                    .is_err_and(|it| it.to_string().contains("below feature level 4"))
+                {
+                    continue;
+                }
                 let restored = restored.map_err(failed(format!("the restore of {target}")))?;
                 check_target(world, target, restored.point.revision)?;
                 compare(world, &into, &restored)?;
@@ -368,6 +444,22 @@ fn check_restores(world: &World, archive: &Archive, tape: &mut Tape) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Resolves random times on the running cluster.
+fn check_reads(world: &World, machine: &Machine, tape: &mut Tape) -> Result<(), Violation> {
+    let Some(reader) = machine.reader().filter(|_| world.options.has_true_times()) else {
+        return Ok(());
+    };
+    let now_ms = BEGINNING_MS.cast_unsigned() + world.now_ms();
+    let unix_ms = tape.between(BEGINNING_MS.cast_unsigned(), now_ms);
+    match reader.revision_at(unix_ms, now_ms) {
+        Ok(revision) if revision <= reader.compact_revision() => Ok(()),
+        Ok(revision) => check_target(world, Target::Time(unix_ms), revision.0.cast_unsigned()),
+        Err(between) => ensure(false, "archive-true", || {
+            format!("{unix_ms} is {between:?}")
+        }),
+    }
 }
 
 /// A time includes every write that was acknowledged before it, and none that was sent after it.

@@ -86,6 +86,13 @@ impl SimBucket {
         self.state.lock().folders.clone()
     }
 
+    /// Returns when the oldest object of a folder was written.
+    pub fn created_ms(&self, name: &str) -> u64 {
+        let state = self.state.lock();
+        let objects = state.objects.iter().filter(|(it, _)| folder(it) == name);
+        objects.map(|(_, (_, at_ms))| *at_ms).min().unwrap_or(0)
+    }
+
     fn now_ms(&self) -> u64 {
         self.threads.now_ns() / 1_000_000
     }

@@ -157,12 +157,26 @@ fn strike(world: &World, machine: &Arc<Machine>, fault: Fault, tape: &mut Tape) 
         }
         Fault::Damage => damage::damage_file(world, machine, tape),
         Fault::LoseData => damage::lose_data(world, machine, tape),
+        Fault::ShiftClock if world.options.has_true_times() => jump_clock(world, machine, tape),
         Fault::ShiftClock => {
             let ahead_ms = tape.below(200_000).cast_signed() - 100_000;
             machine.note(&format!("has a clock that is {ahead_ms} ms ahead"));
             machine.clock.ahead_ms.store(ahead_ms, Ordering::Relaxed);
         }
     }
+}
+
+/// Sets the clock of a running member wrong for a few seconds.
+fn jump_clock(world: &World, machine: &Machine, tape: &mut Tape) {
+    if machine.status().is_none_or(|it| it.applied == 0) {
+        return;
+    }
+    let sign = if tape.chance(500) { 1 } else { -1 };
+    let jump_ms = sign * 10_i64.pow(tape.between(4, 10) as u32);
+    machine.note(&format!("has a clock that jumps by {jump_ms} ms"));
+    machine.clock.jump_ms.store(jump_ms, Ordering::Relaxed);
+    world.pause(tape, 8000);
+    machine.clock.jump_ms.store(0, Ordering::Relaxed);
 }
 
 fn restore_later(world: &World, machine: &Machine, tape: &mut Tape) {

@@ -31,6 +31,7 @@ use quorate_node::sim::Settings;
 use quorate_node::sim::{Backups, Config, Service};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -188,6 +189,7 @@ impl Machine {
         let (seed, errors) = (state.tape.next_u64(), self.disk.faults_done());
         drop(state);
         self.note("starts");
+        self.clock.jump_ms.store(0, Ordering::Relaxed);
         self.network.set_power(self.address, true);
         let machine = Arc::clone(self);
         self.threads.spawn_in(process, move || {

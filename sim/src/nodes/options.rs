@@ -216,6 +216,13 @@ impl Options {
     }
 }
 
+impl Options {
+    /// Returns whether clocks are wrong only for seconds, so that every timestamp must be right.
+    pub const fn has_true_times(&self) -> bool {
+        self.clocks == 0 || self.seed % 4 < 2
+    }
+}
+
 impl Mixture for Options {
     type Summary = Summary;
     const FLAG: &'static str = " --nodes";

@@ -363,6 +363,8 @@ pub struct MachineClock {
     threads: Arc<Threads>,
     /// How far its calendar is from the true one.
     pub ahead_ms: AtomicI64,
+    /// A further difference, which lasts for seconds and ends with the process.
+    pub jump_ms: AtomicI64,
 }
 
 /// When simulations begin, in ms since 1970.
@@ -373,6 +375,7 @@ impl MachineClock {
         Self {
             threads: Arc::clone(threads),
             ahead_ms: AtomicI64::new(0),
+            jump_ms: AtomicI64::new(0),
         }
     }
 }
@@ -384,7 +387,8 @@ impl Clock for MachineClock {
 
     fn unix_ms(&self) -> u64 {
         let passed_ms = (self.threads.now_ns() / 1_000_000).cast_signed();
-        let shown_ms = BEGINNING_MS + passed_ms + self.ahead_ms.load(Ordering::Relaxed);
+        let wrong_ms = self.ahead_ms.load(Ordering::Relaxed) + self.jump_ms.load(Ordering::Relaxed);
+        let shown_ms = BEGINNING_MS + passed_ms + wrong_ms;
         shown_ms.cast_unsigned()
     }
 

@@ -12,12 +12,13 @@ use anyhow::Result;
 use std::path::{Path, PathBuf};
 
 /// The name and the on-disk format of each fixture. Add new ones at the end.
-pub const ALL: [(&str, u32); 5] = [
+pub const ALL: [(&str, u32); 6] = [
     ("format-1", 1),
     ("format-2", 2),
     ("format-3", 3),
     ("format-4", 4),
     ("release-0.1.1", 4),
+    ("format-5", 5),
 ];
 
 /// Returns the path of an archive.

@@ -14,5 +14,6 @@ pub mod packages;
 pub mod releases;
 pub mod s3;
 pub mod shell;
+pub mod site;
 pub mod transcript;
 pub mod wait;

@@ -162,6 +162,20 @@ groups:
           runbook_url: docs/runbook.md#quoratepeerbehind
   - name: quorate-resources
     rules:
+      - alert: QuorateClockWrong
+        expr: |
+          max by (namespace, cluster, pod) (
+            abs(quorate_clock_skew_seconds{job="quorate-member"}) > 0
+              or
+            quorate_clock_timestamp_lead_seconds{job="quorate-member"} > 0
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The time on member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} is off by {{ $value | humanizeDuration }}.
+          description: Its machine's clock differs from the other members', or the last revision is dated in the future. Reads and restores by time may be rejected.
+          runbook_url: docs/runbook.md#quorateclockwrong
       - alert: QuorateDiskSlow
         expr: |
           histogram_quantile(0.99,
@@ -254,8 +268,20 @@ groups:
   # interval is 0 if backup is off.
   - name: quorate-backup
     rules:
-      # A new leader counts the lag from its election. It reports revision 0 until it has reached
-      # the bucket, so an election during an outage does not restart the wait for the threshold.
+      # The range keeps an election from counting. Version 0.1.1 does not have this metric.
+      - alert: QuorateBackupUnhealthy
+        expr: |
+          max by (namespace, cluster) (max_over_time(quorate_backup_healthy{job="quorate-member"}[5m])) == 0
+            and on (namespace, cluster) quorate_backup_interval_seconds{job="quorate-member"} > 0
+            and on (namespace, cluster) etcd_server_has_leader{job="quorate-member"} == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup of {{ $labels.namespace }}/{{ $labels.cluster }} has not been healthy for one hour.
+          description: A restore may fail or need a choice of timeline, for example because another cluster uses the same URL. Run `quorate backup status` to see the cause.
+          runbook_url: docs/runbook.md#quoratebackupunhealthy
+      # A new leader reports revision 0 until it has reached the bucket.
       - alert: QuorateBackupLagging
         expr: |
           max by (namespace, cluster) (

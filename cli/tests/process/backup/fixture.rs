@@ -176,7 +176,7 @@ fn wrong_keys_targets_and_options_are_explained() {
 #[test]
 fn pruning_deletes_only_what_it_names() {
     let sh = unpack();
-    sh.ok("backup prune plain --timeline=2026 --yes");
+    sh.ok("backup prune plain --timeline=2026 --yes --force");
     let listed = sh.json("backup list plain");
     assert_eq!(
         (&listed["timelines"], &listed["kept"][0]["name"]),

@@ -25,7 +25,7 @@ fn an_interrupted_restore_of_a_file_leaves_no_directory() {
         while restore.try_wait().unwrap().is_none() {
             if entries(&sh)
                 .iter()
-                .any(|it| it.join("data/history").exists())
+                .any(|it| it.join("restoring/history").exists())
             {
                 kill_process(Pid::from_child(&restore), Signal::INT).unwrap();
                 break;

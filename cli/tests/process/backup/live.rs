@@ -6,13 +6,14 @@ use super::{Shell, random_key};
 use quorate_support::{s3, shell};
 use serde_json::Value;
 use std::fs::File;
+use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
 /// A running `snapshot restore --follow`.
-struct Standby(Child);
+pub(super) struct Standby(Child, PathBuf);
 
 impl Standby {
-    fn start(sh: &Shell, url: &str, dir: &str) -> Self {
+    pub fn start(sh: &Shell, url: &str, dir: &str) -> Self {
         let log = sh.path(&format!("{dir}.log"));
         let mut command = sh.command(&format!(
             "snapshot restore {url} --follow --data-dir {dir} -o json"
@@ -20,11 +21,20 @@ impl Standby {
         command
             .stdout(Stdio::piped())
             .stderr(File::create(&log).expect("a log file"));
-        let standby = Self(command.spawn().expect("the binary starts"));
+        let standby = Self(command.spawn().expect("the binary starts"), log.clone());
         wait_for("the standby", || {
             shell::read(&log).is_ok_and(|it| it.contains("Following"))
         });
         standby
+    }
+
+    /// Expects the first request for a promotion to fail with `text`, and repeats it.
+    pub fn force(self, text: &str) -> Value {
+        shell::signal(self.0.id(), "USR1").expect("it runs");
+        let log = || shell::read(&self.1).expect("it exists");
+        wait_for("the rejection", || log().contains("Cannot catch up"));
+        assert!(log().contains(text), "{}", log());
+        self.end("USR1").expect("it is promoted")
     }
 
     /// Sends a signal, and returns the output if the command then succeeds.
@@ -196,9 +206,13 @@ fn a_deleted_prefix_is_reverted_and_a_standby_is_promoted() {
         .map(|it| it.unwrap().file_name());
     let names = std::collections::BTreeSet::from_iter(names);
     assert!(
-        names
-            .iter()
-            .eq(["archive", "interrupted.log", "promoted", "promoted.log"]),
+        names.iter().eq([
+            "archive",
+            "interrupted",
+            "interrupted.log",
+            "promoted",
+            "promoted.log"
+        ]),
         "{names:?}"
     );
 

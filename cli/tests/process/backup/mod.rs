@@ -1,5 +1,7 @@
 //! Tests of continuous backup: real members, an S3 server, and the commands that restore.
 
+mod accidents;
+mod clocks;
 mod fixture;
 mod interrupt;
 mod live;

@@ -43,23 +43,35 @@ fn overflow_the_hold(sh: &Shell, port: u16) {
     }
 }
 
+/// Returns a self-signed certificate with its key, and the certificate of another CA.
+fn certificates() -> ([String; 2], String) {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let signed = |name: &str| {
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
+        // `openssl req -x509` marks a self-signed certificate as a CA.
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, name);
+        params.self_signed(&key).expect("a certificate").pem()
+    };
+    (
+        [signed("bucket"), key.serialize_pem()],
+        signed("another CA"),
+    )
+}
+
 #[test]
 fn no_failure_of_the_bucket_stops_writes_and_only_a_long_outage_leaves_a_gap() {
     let (mut sh, port) = (Shell::new(), free_ports());
-    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let pair = [issued.cert.pem(), issued.signing_key.serialize_pem()];
+    let (pair, other) = certificates();
     let server = s3::Embedded::start(Some(&pair)).unwrap();
-    let mut other = rcgen::CertificateParams::default();
-    other
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "another CA");
-    let other = other.self_signed(&issued.signing_key).unwrap();
     let archive = format!(
         "s3://{}/a --backup-endpoint={} --backup-credentials={} --backup-ca-file={}",
         s3::BUCKET,
         server.endpoint,
         sh.path("credentials").display(),
-        sh.write("ca.crt", &other.pem()),
+        sh.write("ca.crt", &other),
     );
     let flags = format!(
         "--backup-url={archive} --backup-interval=1s --quota-backend-bytes={QUOTA_BYTES} \

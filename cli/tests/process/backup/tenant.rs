@@ -52,6 +52,8 @@ fn one_tenant_is_restored_to_an_earlier_revision_while_its_neighbor_writes() {
         sh.ok(&format!("compact {last} {ROOT}"));
         sh.ok(&format!("backup wait {ROOT}"));
 
+        let as_tenant = format!("revert a --to {good} --archive {url} {SHOP}");
+        sh.fails(&as_tenant, "keyspaces/NAME/");
         sh.ok(&format!("keyspace suspend shop {ROOT}"));
         sh.ok(&format!(
             "revert keyspaces/shop/ --prefix --to {good} --archive {url} --yes {ROOT}"

@@ -1,14 +1,53 @@
 //! Downloads objects ahead of their use, so that a restore does not wait for each round trip.
 
+use super::Meter;
 use crate::archive::Archive;
 use crate::error::Error;
-use quorate_base::env::threads::{spawn, wait};
+use quorate_base::env::BucketError;
+use quorate_base::env::threads::{sleep, spawn, wait};
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Limits on the downloads in progress. One is always allowed.
 const OBJECTS_MAX: usize = 16;
 const BYTES_MAX: u64 = 32 << 20;
+/// A failed download is repeated this often. The pause grows by a tick each time, to 8 seconds, so
+/// the pauses add up to more than five minutes.
+const RETRIES: u32 = 80;
+const TICK: Duration = Duration::from_millis(100);
+
+/// Repeats a download that has failed for a reason that may pass. `check` can end the waiting.
+pub(super) fn patiently<T>(
+    archive: &Archive,
+    mut result: Result<T, Error>,
+    get: &dyn Fn() -> Result<T, Error>,
+    check: &mut dyn FnMut() -> Result<(), Error>,
+) -> Result<T, Error> {
+    for retry in 1..=RETRIES {
+        let (
+            Err(
+                error @ Error::Bucket {
+                    source: BucketError::Failed(_),
+                    ..
+                },
+            ),
+            Some(on_retry),
+        ) = (&result, archive.on_retry)
+        else {
+            break;
+        };
+        if retry == 1 {
+            on_retry(error);
+        }
+        for _ in 0..retry {
+            check()?;
+            sleep(TICK);
+        }
+        result = get();
+    }
+    result
+}
 
 type Download = oneshot::Receiver<Result<Vec<u8>, Error>>;
 
@@ -17,7 +56,7 @@ pub(super) struct Fetch {
     archive: Archive,
     /// Names with their uncompressed sizes.
     waiting: VecDeque<(String, u64)>,
-    started: VecDeque<(Download, u64)>,
+    started: VecDeque<(Download, String, u64)>,
 }
 
 impl Fetch {
@@ -30,18 +69,26 @@ impl Fetch {
     }
 
     /// Returns the next object, or `None` after the last.
-    pub fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
+    pub fn next(&mut self, meter: &mut Meter<'_>) -> Result<Option<Vec<u8>>, Error> {
         while self.started.len() < OBJECTS_MAX
-            && self.started.iter().map(|(_, bytes)| bytes).sum::<u64>() < BYTES_MAX
+            && self.started.iter().map(|(.., bytes)| bytes).sum::<u64>() < BYTES_MAX
             && let Some((name, bytes)) = self.waiting.pop_front()
         {
             let (archive, (done, download)) = (self.archive.clone(), oneshot::channel());
+            self.started
+                .push_back((download, name.clone(), bytes.min(BYTES_MAX)));
             // The restore may have failed in the meantime.
             spawn("restore-fetch", move || drop(done.send(archive.get(&name))))?;
-            self.started.push_back((download, bytes.min(BYTES_MAX)));
         }
-        let next = self.started.pop_front();
-        next.map(|(download, _)| wait(download).unwrap_or(Err(Error::Interrupted)))
-            .transpose()
+        let Some((download, name, _)) = self.started.pop_front() else {
+            return Ok(None);
+        };
+        let mut first = wait(download).unwrap_or(Err(Error::Interrupted));
+        // This download may have failed while an earlier one was being repeated.
+        if matches!(first, Err(Error::Bucket { .. })) && self.archive.on_retry.is_some() {
+            first = self.archive.get(&name);
+        }
+        let get = || self.archive.get(&name);
+        patiently(&self.archive, first, &get, &mut || meter.add(0)).map(Some)
     }
 }

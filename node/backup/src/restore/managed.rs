@@ -12,7 +12,7 @@ use quorate_base::env::Clock;
 use quorate_base::env::locks::{Condvar, Mutex};
 use quorate_base::env::threads::spawn;
 use quorate_member::metrics::Metrics;
-use quorate_member::remove_tree;
+use quorate_member::{HISTORY_DIR, Handover, remove_tree};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -158,8 +158,8 @@ impl Restorer {
         self.state.lock().progress.clone()
     }
 
-    /// Hands over a finished restore at `position`, and returns the increase of its revision.
-    pub fn take(&self, position: &str) -> Result<u64, Error> {
+    /// Hands over a finished restore at `position`, and returns how the cluster takes it over.
+    pub fn take(&self, position: &str) -> Result<Handover, Error> {
         let _deleting = self.deleting.lock();
         let mut state = self.state.lock();
         let ready = state.progress.clone().filter(|it| it.stage == Stage::Ready);
@@ -176,7 +176,17 @@ impl Restorer {
         if !was_taken {
             Standby::tidy(&self.to).inspect_err(|_| self.state.lock().is_taken = false)?;
         }
-        Ok(restored.bump(BUMP_DEFAULT))
+        Ok(restored.handover(BUMP_DEFAULT))
+    }
+
+    /// Notes that the cluster exists, and that its member has the data.
+    pub fn complete(&self) -> Result<(), Error> {
+        let dir = HISTORY_DIR;
+        Destination {
+            dir,
+            ..self.to.clone()
+        }
+        .forget_source()
     }
 
     /// Forgets the request and stops the work soon. The data stays.
@@ -203,10 +213,8 @@ impl Restorer {
     pub fn update_metrics(&self) {
         let following = self.progress().filter(|it| it.stage == Stage::Following);
         let lag_ms = following.and_then(|it| it.restored).map_or(0, |restored| {
-            self.clock
-                .unix_ms()
-                .saturating_sub(restored.point.unix_ms)
-                .max(1)
+            // Data from the future is not known to be recent either.
+            self.clock.unix_ms().abs_diff(restored.point.unix_ms).max(1)
         });
         self.metrics
             .backup
@@ -334,8 +342,12 @@ impl Job<'_> {
     ) -> Result<Option<Restored>, Error> {
         let (to, request) = (&self.restorer.to, &self.request);
         if request.wanted.target != Target::End {
-            self.restorer.clear()?;
-            return restore(&self.open()?, &request.wanted, to, observer).map(Some);
+            let wanted = Selector {
+                now_ms: Some(self.restorer.clock.unix_ms()),
+                ..request.wanted.clone()
+            };
+            let archive = self.open()?;
+            return Standby::replace(to, |to| restore(&archive, &wanted, to, observer)).map(Some);
         }
         let archive = (!request.is_forced).then(|| self.open()).transpose();
         let standby = self.standby.get_or_insert_with(|| {
@@ -357,7 +369,9 @@ impl Job<'_> {
     }
 
     fn open(&self) -> Result<Archive, Error> {
-        Ok((self.request.opener)()?.counted(&self.restorer.metrics))
+        let mut archive = (self.request.opener)()?.counted(&self.restorer.metrics);
+        archive.on_retry = Some(|error| tracing::warn!(%error, "a download failed; will retry"));
+        Ok(archive)
     }
 
     fn import(
@@ -375,12 +389,15 @@ impl Job<'_> {
                 file.url
             )));
         }
-        self.restorer.clear()?;
+        remove_tree(&*to.disk, DOWNLOAD_FILE)?;
         download(file, bytes, (&*to.disk, DOWNLOAD_FILE), observer)?;
-        let imported = (self.restorer.import)(DOWNLOAD_FILE, to);
+        let imported = Standby::replace(to, |to| {
+            let failed = |why| Error::Target(format!("cannot restore {}: {why}", file.url));
+            (self.restorer.import)(DOWNLOAD_FILE, to).map_err(failed)
+        });
         to.disk.remove(DOWNLOAD_FILE)?;
-        imported.map_err(|why| Error::Target(format!("cannot restore {}: {why}", file.url)))?;
-        let mut restored = Copy::open(to, None, 0)?.restored;
+        imported?;
+        let mut restored = Copy::open(to, None)?.restored;
         restored.point.unix_ms = 0;
         Ok(restored)
     }

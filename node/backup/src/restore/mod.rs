@@ -6,7 +6,8 @@
 
 mod fetch;
 mod managed;
-mod replay;
+pub(crate) mod replay;
+mod source;
 mod standby;
 mod unpack;
 
@@ -14,16 +15,20 @@ pub use managed::{ImportFile, Progress, Request, Restorer, Stage};
 pub use standby::Standby;
 
 use crate::archive::Archive;
+use crate::branches;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::names::{Log, Point, Position, TimelineName};
 use crate::plan::{self, Plan, Selector, Target};
-use fetch::Fetch;
+use crate::record::Record as BackupRecord;
+use fetch::{Fetch, patiently};
 use quorate_base::env::{Disk, OpenMode};
 use quorate_kv::Store;
-use quorate_member::remove_tree;
+use quorate_member::{Handover, remove_tree};
 use quorate_raft::LogIndex;
-use quorate_storage::revision_log::{AppliedMark, Options, RevisionLog, unpack_records};
+use quorate_storage::revision_log::{AppliedMark, Options, Record, RevisionLog, unpack_records};
+use replay::Unusable;
+use source::Source;
 use std::sync::Arc;
 
 /// The amount by which a restore increases the revision by default, as for etcd.
@@ -65,6 +70,11 @@ impl Destination {
         Ok(Store::open(Arc::clone(&self.disk), self.dir, self.options)?.0)
     }
 
+    /// Makes the data final, once a cluster has taken it over. No standby resumes it afterwards.
+    pub fn forget_source(&self) -> Result<(), Error> {
+        Ok(Source::remove(&*self.disk, self.dir)?)
+    }
+
     fn remove(&self) -> Result<(), Error> {
         Ok(remove_tree(&*self.disk, self.dir)?)
     }
@@ -79,18 +89,33 @@ pub struct Restored {
     pub point: Point,
     /// The highest revision in the whole archive, which clients may have seen.
     pub highest_revision: u64,
-    /// Set if the archive has later changes that cannot be restored.
+    /// Set if a damaged base was passed over.
     pub warning: Option<String>,
 }
 
 impl Restored {
-    /// Returns the increase that takes the revision `margin` above any in the archive. A second
-    /// restore therefore never goes back behind the cluster that the first one created.
-    pub fn bump(&self, margin: u64) -> u64 {
-        match margin {
+    /// Returns how a new cluster takes the data over. Its revision ends up `margin` above any in
+    /// the archive, so a second restore never goes back behind the cluster of the first.
+    pub fn handover(&self, margin: u64) -> Handover {
+        let bump = match margin {
             0 => 0,
             _ => margin + self.highest_revision.saturating_sub(self.point.revision),
-        }
+        };
+        handover(self.timeline, self.point.revision, bump)
+    }
+}
+
+/// Returns how a new cluster takes over data at `revision`. A snapshot names its own timeline.
+pub fn handover(timeline: Option<TimelineName>, revision: u64, bump: u64) -> Handover {
+    let record = BackupRecord {
+        timeline,
+        restored: Some(revision),
+        ..BackupRecord::default()
+    };
+    let backup_record = record.to_string();
+    Handover {
+        bump,
+        backup_record,
     }
 }
 
@@ -102,7 +127,7 @@ pub fn restore(
     observer: Observer<'_>,
 ) -> Result<Restored, Error> {
     restore_by(archive, to, observer, &|it| plan::plan(archive, it, wanted))
-        .map(Copy::into_restored)
+        .map(|(copy, _)| copy.into_restored())
 }
 
 /// Copies the snapshot file at the archive's URL to `path`.
@@ -115,7 +140,9 @@ pub fn download(
     let file = disk.open(path, OpenMode::CreateNew)?;
     for start in (0..bytes).step_by(FILE_PIECE_BYTES as usize) {
         let end = bytes.min(start + FILE_PIECE_BYTES);
-        file.write_all_at(&archive.get_raw("", Some(start..end))?, start)?;
+        let get = || archive.get_raw("", Some(start..end));
+        let piece = patiently(archive, get(), &get, &mut || observer(start, bytes))?;
+        file.write_all_at(&piece, start)?;
         observer(end, bytes)?;
     }
     Ok(())
@@ -125,32 +152,69 @@ pub fn download(
 pub(crate) struct Copy {
     log: RevisionLog,
     mark: AppliedMark,
-    /// The index of the base that it started from.
-    base_index: u64,
     restored: Restored,
 }
 
-/// Lists the archive and carries out the plan that `planner` makes.
+/// Why a plan could not be carried out.
+pub(crate) struct Failed {
+    pub error: Error,
+    /// Whether the fault is in the base, so that an earlier base may help.
+    is_in_base: bool,
+}
+
+/// Lists the archive and carries out the plan that `planner` makes. If the base is damaged, it
+/// plans again without that base.
 pub(crate) fn restore_by(
     archive: &Archive,
     to: &Destination,
     observer: Observer<'_>,
     planner: &dyn Fn(&Catalog) -> Result<Plan, Error>,
-) -> Result<Copy, Error> {
-    let mut failed: Option<(Option<Plan>, Error)> = None;
-    for _ in 0..PLANS_MAX {
-        let catalog = Catalog::read(archive)?;
+) -> Result<(Copy, Catalog), Error> {
+    let (mut failed, mut plans): (Option<(Option<Plan>, Error)>, _) = (None, 1);
+    let (mut damaged, mut damage): (Vec<u64>, Option<Error>) = (Vec::new(), None);
+    loop {
+        let mut catalog = Catalog::read(archive)?;
+        for timeline in &mut catalog.timelines {
+            let bases = timeline.bases.extract_if(.., |it| damaged.contains(&it.id));
+            timeline.broken.extend(bases.map(|it| (it, String::new())));
+        }
         let planned = planner(&catalog);
         let plan = planned.as_ref().ok().cloned();
         if let Some((_, error)) = failed.take_if(|(last, _)| *last == plan) {
             return Err(error);
         }
-        match planned.and_then(|plan| Copy::create(archive, &catalog, &plan, to, observer)) {
-            Err(error @ Error::Missing(_)) => failed = Some((plan, error)),
-            result => return result,
+        let error = match planned.map(|it| Copy::create(archive, &catalog, &it, to, observer)) {
+            Ok(Ok(mut copy)) => {
+                let warning = damage.map(|it| format!("an earlier base was used, because {it}"));
+                copy.restored.warning = warning;
+                return Ok((copy, catalog));
+            }
+            Ok(Err(it)) if it.is_in_base && archive.kept.is_none() => {
+                damaged.extend(plan.map(|it| it.base.id));
+                damage.get_or_insert(it.error);
+                continue;
+            }
+            Ok(Err(it)) => it.error,
+            Err(error) => damage.take().unwrap_or(error),
+        };
+        if !matches!(error, Error::Missing(_)) || plans == PLANS_MAX || !damaged.is_empty() {
+            return Err(error);
         }
+        (failed, plans) = (Some((plan, error)), plans + 1);
     }
-    Err(failed.map_or(Error::Interrupted, |(_, error)| error))
+}
+
+/// Decodes the content of a log.
+pub(crate) fn records<'a>(
+    archive: &Archive,
+    name: &str,
+    content: &'a [u8],
+) -> Result<Vec<Record<'a>>, Error> {
+    unpack_records(content).ok_or_else(|| Error::Unreadable {
+        object: archive.url_of(name),
+        why: "has records that this version cannot read. Use the version of Quorate that wrote it"
+            .to_owned(),
+    })
 }
 
 impl Copy {
@@ -160,14 +224,24 @@ impl Copy {
         plan: &Plan,
         to: &Destination,
         observer: Observer<'_>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, Failed> {
         let bytes = plan.logs.iter().map(|log| log.bytes);
         let mut meter = Meter::new(bytes.fold(plan.base.bytes, u64::saturating_add), observer);
+        let mut has_base = false;
         let mut fill = || {
             meter.add(0)?;
+            let timeline = plan.timeline.and_then(|it| catalog.get(it));
+            if let Some(timeline) = timeline.filter(|_| !plan.is_branch) {
+                let end = plan.logs.last().map_or(plan.base.at, |it| it.to);
+                let end_index = match plan.target {
+                    Target::End => u64::MAX,
+                    _ => end.position.index,
+                };
+                branches::check(archive, timeline, plan.base.at, end_index)?;
+            }
             to.remove()?;
             unpack::unpack(archive, &plan.folder, &plan.base, to, &mut meter)?;
-            let mut copy = Self::open(to, plan.timeline, plan.base.at.position.index)?;
+            let mut copy = Self::open(to, plan.timeline)?;
             let Point {
                 position, revision, ..
             } = copy.restored.point;
@@ -175,24 +249,28 @@ impl Copy {
                 let why = "its snapshot has another position than its name";
                 return Err(archive.damaged(&plan.base.name(&plan.folder), why));
             }
+            // On a branch, the base may belong to the other history, which only the logs show.
+            has_base = !plan.is_branch;
             copy.restored.point = plan.base.at;
             copy.append(archive, &plan.folder, &plan.logs, plan.target, &mut meter)?;
             copy.restored.highest_revision = catalog.highest_revision();
-            copy.restored.warning = warning(catalog, plan);
             Ok(copy)
         };
-        // The first error is the one that matters.
-        fill().inspect_err(|_| drop(to.remove()))
+        fill().map_err(|error| {
+            // The first error is the one that matters.
+            drop(to.remove());
+            let is_damage = matches!(error, Error::Damaged { .. } | Error::Missing(_));
+            let is_in_base = is_damage && !has_base;
+            Failed { error, is_in_base }
+        })
     }
 
-    fn open(
-        to: &Destination,
-        timeline: Option<TimelineName>,
-        base_index: u64,
-    ) -> Result<Self, Error> {
+    fn open(to: &Destination, timeline: Option<TimelineName>) -> Result<Self, Error> {
         let mut unix_ms = 0;
         let (log, _) = RevisionLog::open(Arc::clone(&to.disk), to.dir, to.options, &mut |found| {
-            unix_ms = unix_ms.max(quorate_kv::recovered_at_ms(&found));
+            if let found_ms @ 1.. = quorate_kv::recovered_at_ms(&found) {
+                unix_ms = found_ms;
+            }
         })?;
         let (mark, revision) = log.reader().durable();
         let point = Point {
@@ -209,7 +287,6 @@ impl Copy {
         Ok(Self {
             log,
             mark,
-            base_index,
             restored,
         })
     }
@@ -227,17 +304,15 @@ impl Copy {
             archive,
             logs.iter().map(|log| (log.name(folder), log.bytes)),
         );
-        for log in logs {
-            let content = fetch.next()?.unwrap_or_default();
-            let damaged = |why| archive.damaged(&log.name(folder), why);
-            let records = unpack_records(&content).ok_or_else(|| Error::Unreadable {
-                object: archive.url_of(&log.name(folder)),
-                why: "has records that this version cannot read. Use the version of Quorate that \
-                      wrote it"
-                    .to_owned(),
+        for (number, log) in (1..).zip(logs) {
+            let (name, at) = (log.name(folder), self.restored.point);
+            let content = fetch.next(meter)?.unwrap_or_default();
+            let records = records(archive, &name, &content)?;
+            let slice = replay::slice(log, &records, at, (target, number == logs.len()));
+            let slice = slice.map_err(|unusable| match unusable {
+                Unusable::Damaged(why) => archive.damaged(&name, why),
+                Unusable::Undated(why) => plan::undated(target, why, at, log.to),
             })?;
-            let slice =
-                replay::slice(log, &records, self.restored.point, target).map_err(damaged)?;
             for record in &records[slice.records] {
                 self.log.append(record);
             }
@@ -266,19 +341,6 @@ impl Copy {
             self.log.mark(self.mark);
         }
     }
-}
-
-/// Warns if the cluster continued in a timeline that has no base.
-fn warning(catalog: &Catalog, plan: &Plan) -> Option<String> {
-    let used = plan.timeline.filter(|_| plan.target == Target::End)?;
-    let mut later = catalog.timelines.iter().filter(|it| it.name > used);
-    let unfinished = later.rfind(|it| it.bases.is_empty() && it.name.cluster == used.cluster)?;
-    Some(format!(
-        "the cluster continued to revision {} in timeline {}, which has no base and cannot be \
-         restored",
-        unfinished.highest_revision(),
-        unfinished.name
-    ))
 }
 
 /// Counts bytes for an [`Observer`].

@@ -1,34 +1,37 @@
 //! A restore that does not end: it appends each new log, and can be promoted at any time.
 //!
 //! A standby runs no compaction. It bounds its size by moving to each new base instead. It builds
-//! the new copy next to the old one, so it always has data to promote. A file in the directory
-//! names the source, so that a standby resumes after a restart, even if the bucket is gone.
+//! the new copy next to the old one, so it always has data to promote. It moves to another timeline
+//! only if that has all of its data, or if the user has chosen it.
 
+use super::source::Source;
 use super::{Copy, Destination, Meter, Observer, Restored, restore_by};
 use crate::archive::Archive;
+use crate::branches;
 use crate::catalog::{self, Catalog, Timeline};
 use crate::error::Error;
 use crate::names::TimelineName;
 use crate::plan::{self, Plan, Selector, Target};
-use quorate_base::env::{OpenMode, read_full};
-use quorate_member::remove_tree;
+use quorate_member::{HISTORY_DIR, remove_tree};
 use quorate_raft::mark;
-use quorate_storage as storage;
 use std::time::Duration;
 
 /// The directories of the next copy while it is built, and of the last while it is deleted.
 const NEXT_DIR: &str = "restore.new";
 const LAST_DIR: &str = "restore.old";
-const SOURCE_FILE: &str = "SOURCE";
-const SOURCE_BYTES_MAX: usize = 8192;
 const POLLS_PER_BASE_CHECK: u32 = 12;
 
 /// A copy of the end of an archive.
 pub struct Standby {
     to: Destination,
     url: String,
-    timeline: Option<String>,
+    /// The timeline that the user has chosen.
+    choice: Option<String>,
     copy: Option<Copy>,
+    /// Where the copy comes from. A kept snapshot has no source.
+    source: Option<Source>,
+    /// Why the last check of the timelines has failed. It is reported until the next check.
+    problem: Option<String>,
 }
 
 impl Standby {
@@ -36,20 +39,29 @@ impl Standby {
     pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
     /// Returns whether the poll with this number should look for a new base or timeline. That
-    /// takes two more requests, so it is done only once a minute.
+    /// takes more requests, so it is done only once a minute.
     pub fn is_base_check_due(polls: u32) -> bool {
         polls.is_multiple_of(POLLS_PER_BASE_CHECK)
     }
 
+    /// Returns whether the directory has the data of a standby.
+    pub fn exists(to: &Destination) -> bool {
+        [to.dir, NEXT_DIR]
+            .into_iter()
+            .any(|dir| Source::read(&*to.disk, dir).is_some())
+    }
+
     /// Resumes the standby of `url` in the directory, if there is one. It contacts no bucket.
-    pub fn new(to: Destination, url: String, timeline: Option<String>) -> Self {
+    pub fn new(to: Destination, url: String, choice: Option<String>) -> Self {
         let mut standby = Self {
             to,
             url,
-            timeline,
+            choice,
             copy: None,
+            source: None,
+            problem: None,
         };
-        standby.copy = standby.resume();
+        standby.resume();
         standby
     }
 
@@ -70,59 +82,63 @@ impl Standby {
                 "a kept snapshot never changes, so it cannot be followed. Use the archive's URL";
             return Err(Error::Target(why.to_owned()));
         }
-        let Some((timeline, base_index)) = self.source() else {
+        let Some(source) = self.source.clone().filter(|it| it.choice == self.choice) else {
             return self.catch_up(archive, observer);
         };
-        let appended = self.append(archive, timeline, observer);
+        let appended = self.append(archive, observer);
         if !looks_for_bases && !matches!(appended, Err(Error::Missing(_))) {
-            return appended;
+            return appended.and(self.problem.clone().map(Error::Target).map_or(Ok(()), Err));
         }
-        let children = archive.children()?;
-        let mut names = children.iter().filter_map(|it| TimelineName::parse(it));
-        if names.any(|it| it.cluster == timeline.cluster && it > timeline) {
-            return self.catch_up(archive, observer);
-        }
-        let bases = Timeline::list_bases(archive, timeline)?;
-        if bases
-            .last()
-            .is_none_or(|base| base.at.position.index <= base_index)
-        {
-            return appended;
-        }
-        mark!("standby: moves to a new base");
-        self.rebuild(archive, observer, &|it| {
-            plan::to_end(archive, with_base(it, timeline)?)
-        })
+        let catalog = Catalog::read_ends(archive, None)?;
+        let (next, rivalry) = self.successor(&catalog, &source)?;
+        let mut bases = catalog.get(next).into_iter().flat_map(|it| &it.bases);
+        let is_new =
+            next != source.timeline || bases.any(|it| it.at.position.index > source.base_index);
+        mark!("standby: moves to a new base", is_new);
+        let moved = is_new.then(|| self.move_to(archive, next, observer));
+        self.report(moved.unwrap_or(appended).and(rivalry))
     }
 
     /// Lists the whole archive and catches up with its end, as the last step before a promotion.
     pub fn catch_up(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
-        let Some((timeline, _)) = self.source() else {
-            let wanted = Selector {
-                target: Target::End,
-                timeline: self.timeline.clone(),
-            };
-            return self.rebuild(archive, observer, &|it| plan::plan(archive, it, &wanted));
+        let Some(mut source) = self.source.clone() else {
+            return self.start_over(archive, observer);
         };
         let catalog = Catalog::read(archive)?;
-        let revision = self.restored().map_or(0, |it| it.point.revision);
-        let newest = successor(&catalog, timeline, revision)?;
-        if newest == timeline {
-            match self.append(archive, timeline, observer) {
-                Err(Error::Missing(_)) => {}
-                appended => {
-                    let restored = self.copy.as_mut().map(|copy| &mut copy.restored);
-                    restored
-                        .into_iter()
-                        .for_each(|it| it.highest_revision = catalog.highest_revision());
-                    return appended;
-                }
-            }
+        let is_branch = self.choice.as_ref().is_some_and(|it| it.contains('@'));
+        let is_new_choice = source.choice != self.choice;
+        if is_new_choice && !is_branch {
+            self.choice
+                .iter()
+                .try_for_each(|it| catalog.find(it).map(drop))?;
         }
-        mark!("standby: crosses a gap");
-        self.rebuild(archive, observer, &|it| {
-            plan::to_end(archive, with_base(it, newest)?)
-        })
+        let has_data = |chosen: &Timeline| {
+            let leads_to = |from, to| catalog.continuations(from).contains(&to);
+            leads_to(chosen.name, source.timeline)
+                && leads_to(source.timeline, catalog.successor(chosen.name))
+        };
+        if is_new_choice && is_branch || !self.chosen(&catalog).is_none_or(has_data) {
+            return self.start_over(archive, observer);
+        }
+        if is_new_choice {
+            source.choose(self.choice.clone(), catalog.newest());
+            self.save(source.clone())?;
+        }
+        let (next, rivalry) = self.successor(&catalog, &source)?;
+        let appended = (next == source.timeline).then(|| self.append(archive, observer));
+        let reached = match (appended, catalog.get(next)) {
+            (None | Some(Err(Error::Missing(_))), _) => {
+                mark!("standby: crosses a gap");
+                self.move_to(archive, next, observer)
+            }
+            (Some(Ok(())), Some(timeline)) if !is_branch => {
+                let mut bases = timeline.bases.iter().map(|it| it.at);
+                let base = bases.rfind(|it| it.position.index <= source.base_index);
+                branches::check(archive, timeline, base.unwrap_or_default(), u64::MAX)
+            }
+            (Some(appended), _) => appended,
+        };
+        self.report(reached.and(rivalry))
     }
 
     /// Ends the standby. Its data stays in the directory, and is durable.
@@ -134,47 +150,94 @@ impl Standby {
         Ok(copy.restored)
     }
 
-    /// Removes the copies other than the finished one, and the file that names its source.
+    /// Removes the copies other than the finished one. A failed promotion can still resume that.
     pub fn tidy(to: &Destination) -> Result<(), Error> {
-        for dir in [NEXT_DIR, LAST_DIR, &format!("{}/{SOURCE_FILE}", to.dir)] {
-            remove_tree(&*to.disk, dir)?;
-        }
-        Ok(())
+        remove_tree(&*to.disk, NEXT_DIR)?;
+        Ok(remove_tree(&*to.disk, LAST_DIR)?)
     }
 
-    fn source(&self) -> Option<(TimelineName, u64)> {
-        let copy = self.copy.as_ref()?;
-        Some((copy.restored.timeline?, copy.base_index))
+    fn report(&mut self, result: Result<(), Error>) -> Result<(), Error> {
+        let lasting = result
+            .as_ref()
+            .err()
+            .filter(|it| matches!(it, Error::Target(_)));
+        self.problem = lasting.map(Error::to_string);
+        result
     }
 
-    fn append(
+    /// Returns the timeline that the user has chosen, unless it has expired or is a branch.
+    fn chosen<'a>(&self, catalog: &'a Catalog) -> Option<&'a Timeline> {
+        catalog.find(self.choice.as_deref()?).ok()
+    }
+
+    /// Returns the timeline to follow, and an error if another one competes with it.
+    fn successor(
         &mut self,
-        archive: &Archive,
-        timeline: TimelineName,
-        observer: Observer<'_>,
-    ) -> Result<(), Error> {
+        catalog: &Catalog,
+        source: &Source,
+    ) -> Result<(TimelineName, Result<(), Error>), Error> {
+        self.note_revision(catalog.highest_revision())?;
+        let next = catalog.successor(source.timeline);
+        let chosen = self.chosen(catalog).map(|it| catalog.successor(it.name));
+        let mut rivals = catalog.current();
+        // The user has chosen among the known timelines, but not among those that fork off later.
+        let is_forked = catalog.get(next).is_some_and(|it| catalog.is_replaced(it));
+        let line = catalog.continuations(next);
+        rivals.retain(|it| {
+            let is_open = Some(it.name) > source.known || is_forked && line.contains(&it.name);
+            it.name != next && (is_open || Some(it.name) == chosen)
+        });
+        if rivals.is_empty() {
+            return Ok((next, Ok(())));
+        }
+        let why = format!(
+            "the standby follows timeline {}, but the archive also has {}, whose writes it lacks. \
+             Choose the timeline to restore, with --timeline or the field `timeline`. Or force the \
+             promotion",
+            catalog.short_name(next),
+            catalog.describe(&rivals)
+        );
+        Ok((next, Err(Error::Target(why))))
+    }
+
+    /// A promotion without the bucket must also end above every revision that was seen there.
+    fn note_revision(&mut self, highest: u64) -> Result<(), Error> {
         let Some(copy) = &mut self.copy else {
             return Ok(());
         };
-        let at = copy.restored.point;
+        copy.restored.highest_revision = copy.restored.highest_revision.max(highest);
+        let is_ahead = highest > copy.restored.point.revision;
+        match self.source.clone() {
+            Some(source) if is_ahead && highest > source.highest_revision => self.save(Source {
+                highest_revision: highest,
+                ..source
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn save(&mut self, source: Source) -> Result<(), Error> {
+        source.write(&*self.to.disk, self.to.dir)?;
+        self.source = Some(source);
+        Ok(())
+    }
+
+    fn append(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
+        let (Some(copy), Some(Source { timeline, .. })) = (&mut self.copy, &self.source) else {
+            return Ok(());
+        };
+        let (at, timeline) = (copy.restored.point, *timeline);
         let logs = Timeline::list_logs(archive, timeline, at.position)?;
-        let mut route = catalog::route(at.position, &logs);
-        route.retain(|log| log.to.position != at.position || log.to.unix_ms > at.unix_ms);
+        let route = catalog::route_after(at, &logs);
         let mut meter = Meter::new(route.iter().map(|log| log.bytes).sum(), observer);
-        let appended = copy.append(
-            archive,
-            &timeline.to_string(),
-            &route,
-            Target::End,
-            &mut meter,
-        );
+        let folder = timeline.to_string();
+        let appended = copy.append(archive, &folder, &route, Target::End, &mut meter);
         // The logs before a failed download count too, so they must be durable.
         let appended = copy.log.flush_all().map_err(Error::from).and(appended);
         let end = copy.restored.point;
         if let Err(Error::Storage(_)) = appended {
             // The log may be unusable now. What was durable is still there.
-            self.copy = None;
-            self.copy = self.resume();
+            self.resume();
         }
         appended?;
         if logs.is_empty() {
@@ -184,11 +247,51 @@ impl Standby {
         catalog::check_complete(archive, timeline, end, &logs)
     }
 
-    /// Replaces the copy with a new one. The old one is given up first only if both do not fit.
+    /// Builds the first copy, or one of the timeline that the user has chosen since.
+    fn start_over(&mut self, archive: &Archive, observer: Observer<'_>) -> Result<(), Error> {
+        let wanted = Selector {
+            timeline: self.choice.clone(),
+            ..Selector::default()
+        };
+        self.rebuild(archive, observer, None, &|it| {
+            plan::plan(archive, it, &wanted)
+        })
+    }
+
+    /// Builds a copy from the newest base of a timeline, unless that would lose data.
+    fn move_to(
+        &mut self,
+        archive: &Archive,
+        name: TimelineName,
+        observer: Observer<'_>,
+    ) -> Result<(), Error> {
+        let at = self.restored().map(|it| it.point).unwrap_or_default();
+        self.rebuild(archive, observer, self.source.clone(), &|catalog| {
+            let timeline = catalog.get(name).ok_or_else(|| {
+                let url = archive.url_of(&name.to_string());
+                Error::Target(format!(
+                    "{url} does not exist. Check the URL and the bucket"
+                ))
+            })?;
+            let timeline = Some(timeline).filter(|it| !it.bases.is_empty());
+            let plan = timeline.map(|it| plan::to_end(archive, it)).transpose()?;
+            let is_complete =
+                |it: &Plan| catalog::end(it.base.at, &it.logs).position.index >= at.position.index;
+            plan.filter(is_complete).ok_or_else(|| {
+                Error::Target(format!(
+                    "timeline {name} cannot be restored up to {at}, which the standby has. It \
+                     waits for a new base"
+                ))
+            })
+        })
+    }
+
+    /// Replaces the copy with a new one, once that is complete.
     fn rebuild(
         &mut self,
         archive: &Archive,
         observer: Observer<'_>,
+        kept: Option<Source>,
         planner: &dyn Fn(&Catalog) -> Result<Plan, Error>,
     ) -> Result<(), Error> {
         let next = Destination {
@@ -197,94 +300,75 @@ impl Standby {
         };
         let disk = &*next.disk;
         remove_tree(disk, LAST_DIR)?;
-        let copy = match restore_by(archive, &next, observer, planner) {
-            Err(Error::Storage(error)) if lacks_room(&error) && disk.exists(self.to.dir)? => {
-                self.copy = None;
-                Self::tidy(&self.to)?;
-                self.to.remove()?;
-                restore_by(archive, &next, observer, planner)?
-            }
-            built => built?,
-        };
-        let (restored, base_index) = (copy.restored.clone(), copy.base_index);
-        drop(copy);
-        if let Some(timeline) = restored.timeline {
-            let file = disk.open(&format!("{NEXT_DIR}/{SOURCE_FILE}"), OpenMode::CreateNew)?;
-            file.write_all_at(
-                format!("{timeline} {base_index} {}", self.request()).as_bytes(),
-                0,
-            )?;
-            file.sync_all()?;
-            disk.sync_dir(NEXT_DIR)?;
-        }
-        self.copy = None;
-        if disk.exists(self.to.dir)? {
-            disk.rename(self.to.dir, LAST_DIR)?;
-        }
-        disk.rename(NEXT_DIR, self.to.dir)?;
-        disk.sync_dir("")?;
-        let copy = Copy::open(&self.to, restored.timeline, base_index)?;
-        self.copy = Some(Copy { restored, ..copy });
+        let (copy, catalog) = restore_by(archive, &next, observer, planner)?;
+        let mut restored = copy.into_restored();
+        let source = restored.timeline.map(|timeline| {
+            let mut source = Source::new(timeline, self.url.clone());
+            source.choose(self.choice.clone(), catalog.newest());
+            let mut source = Source {
+                timeline,
+                ..kept.unwrap_or(source)
+            };
+            // A damaged base counts too, so that it is not tried again every minute.
+            let bases = catalog
+                .get(timeline)
+                .into_iter()
+                .flat_map(Timeline::all_bases);
+            source.base_index = bases.map(|it| it.at.position.index).max().unwrap_or(0);
+            source.highest_revision = source.highest_revision.max(restored.highest_revision);
+            restored.highest_revision = source.highest_revision;
+            source
+        });
+        source.iter().try_for_each(|it| it.write(disk, NEXT_DIR))?;
+        (self.copy, self.source) = (None, None);
+        Self::swap(&self.to, NEXT_DIR)?;
+        let copy = Copy::open(&self.to, restored.timeline)?;
+        (self.copy, self.source) = (Some(Copy { restored, ..copy }), source);
         Ok(remove_tree(disk, LAST_DIR)?)
     }
 
-    /// Identifies what the user asked for. The standby may have moved on to a later timeline.
-    fn request(&self) -> String {
-        format!(
-            "{} {}",
-            self.url,
-            self.timeline.as_deref().unwrap_or_default()
-        )
+    /// Replaces whatever the directory holds with the data that `fill` creates, if it succeeds.
+    pub(super) fn replace<T>(
+        to: &Destination,
+        fill: impl FnOnce(&Destination) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        Self::tidy(to)?;
+        let filled = fill(&Destination {
+            dir: NEXT_DIR,
+            ..to.clone()
+        })?;
+        Self::swap(to, NEXT_DIR)?;
+        Self::tidy(to).map(|()| filled)
     }
 
-    fn resume(&self) -> Option<Copy> {
-        let path = format!("{}/{SOURCE_FILE}", self.to.dir);
-        let file = self.to.disk.open(&path, OpenMode::ReadOnly).ok()?;
-        let mut source = vec![0; SOURCE_BYTES_MAX];
-        let len = read_full(&*file, &mut source, 0).ok()?;
-        let mut words = std::str::from_utf8(&source[..len]).ok()?.splitn(3, ' ');
-        let (timeline, base_index, request) = (words.next()?, words.next()?, words.next()?);
-        let timeline = TimelineName::parse(timeline).filter(|_| request == self.request())?;
-        Copy::open(&self.to, Some(timeline), base_index.parse().ok()?)
-            .inspect_err(|error| tracing::warn!(%error, "cannot resume the restore; starting over"))
-            .ok()
-    }
-}
-
-fn lacks_room(error: &storage::Error) -> bool {
-    use storage::Error::{NoSpace, SnapshotRefused};
-    matches!(error, NoSpace { .. })
-        || matches!(error, SnapshotRefused { what } if what.contains("does not fit"))
-}
-
-fn with_base(catalog: &Catalog, name: TimelineName) -> Result<&Timeline, Error> {
-    let timeline = catalog.timelines.iter().find(|it| it.name == name);
-    timeline.filter(|it| !it.bases.is_empty()).ok_or_else(|| {
-        Error::Target(format!(
-            "timeline {name} has no base. The standby waits for one"
-        ))
-    })
-}
-
-/// Returns the newest timeline of the cluster that wrote `current`.
-///
-/// A cluster that is created again with the same flags has the same UUID. Its revision starts over,
-/// and its data must never replace the standby's.
-fn successor(
-    catalog: &Catalog,
-    current: TimelineName,
-    revision: u64,
-) -> Result<TimelineName, Error> {
-    let mut later = catalog.timelines.iter().filter(|it| it.name > current);
-    match later.rfind(|it| it.name.cluster == current.cluster) {
-        None => Ok(current),
-        Some(it) if it.name.epoch > current.epoch || it.highest_revision() >= revision => {
-            Ok(it.name)
+    fn swap(to: &Destination, next: &str) -> Result<(), Error> {
+        if to.disk.exists(to.dir)? {
+            to.disk.rename(to.dir, LAST_DIR)?;
         }
-        Some(it) => Err(Error::Target(format!(
-            "the source continued in timeline {}, whose revision is lower than the standby's. The \
-             standby keeps its data. Force a promotion, or choose that timeline",
-            it.name
-        ))),
+        to.disk.rename(next, to.dir)?;
+        Ok(to.disk.sync_dir("")?)
+    }
+
+    fn resume(&mut self) {
+        (self.copy, self.source) = (None, None);
+        let disk = &*self.to.disk;
+        // A crash can come between the two renames, and a promotion can fail after it moved the
+        // data.
+        for dir in [NEXT_DIR, HISTORY_DIR] {
+            if disk.exists(self.to.dir).is_ok_and(|it| !it) && Source::read(disk, dir).is_some() {
+                drop(Self::swap(&self.to, dir));
+            }
+        }
+        let Some(source) = Source::read(disk, self.to.dir).filter(|it| it.url == self.url) else {
+            return;
+        };
+        match Copy::open(&self.to, Some(source.timeline)) {
+            Ok(mut copy) => {
+                let highest = &mut copy.restored.highest_revision;
+                *highest = source.highest_revision.max(*highest);
+                (self.copy, self.source) = (Some(copy), Some(source));
+            }
+            Err(error) => tracing::warn!(%error, "cannot resume the restore; starting over"),
+        }
     }
 }

@@ -20,7 +20,7 @@ struct Parts<'a, 'b> {
 impl Read for Parts<'_, '_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if self.current.position() == self.current.get_ref().len() as u64 {
-            let part = self.fetch.next().and_then(|part| {
+            let part = self.fetch.next(self.meter).and_then(|part| {
                 let part = part.unwrap_or_default();
                 self.meter.add(part.len() as u64).map(|()| part)
             });
@@ -42,8 +42,9 @@ pub(super) fn unpack(
 ) -> Result<(), Error> {
     let marker = base.name(folder);
     let damaged = |why| archive.damaged(&marker, why);
-    let count = archive
-        .get(&marker)?
+    let content = Fetch::new(archive, [(marker.clone(), 0)].into_iter()).next(meter)?;
+    let count = content
+        .unwrap_or_default()
         .first_chunk()
         .copied()
         .map(u32::from_le_bytes);

@@ -10,6 +10,8 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _};
 use quorate_base::env::threads::wait;
 use quorate_base::env::{Bucket, BucketError, Object};
 use std::ops::Range;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -35,6 +37,8 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 pub(super) struct Store {
     pub store: Arc<dyn ObjectStore>,
     pub root: Path,
+    /// The path of a directory archive. The library would create it readable by every user.
+    pub directory: Option<PathBuf>,
 }
 
 impl Store {
@@ -63,9 +67,15 @@ impl Bucket for Store {
         let path = self.path(name)?;
         let limit = TIMEOUT + Duration::from_secs(bytes.len() as u64 / UPLOAD_BYTES_PER_S);
         self.run(async move |it| {
-            within(limit, it.store.put(&path, bytes.into()))
-                .await
-                .map(drop)
+            let put = async {
+                if let Some(directory) = it.directory {
+                    let create = || std::fs::DirBuilder::new().mode(0o700).create(directory);
+                    // It usually exists, and the write reports any other error.
+                    drop(tokio::task::spawn_blocking(create).await);
+                }
+                it.store.put(&path, bytes.into()).await
+            };
+            within(limit, put).await.map(drop)
         })
     }
 
@@ -176,11 +186,19 @@ async fn within<T>(
     }
 }
 
-fn classify(error: &object_store::Error) -> BucketError {
+pub(super) fn classify(error: &object_store::Error) -> BucketError {
     use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
     let text = summary(&error.to_string());
     // The library reports every failed listing, and every error of a file, as a generic one.
-    let is_denied = ["401 Unauthorized", "403 Forbidden", "Permission denied"];
+    // S3 responds to an expired or malformed session token with 400.
+    let is_denied = [
+        "401 Unauthorized",
+        "403 Forbidden",
+        "Permission denied",
+        "ExpiredToken",
+        "InvalidToken",
+        "TokenRefreshRequired",
+    ];
     match error {
         NotFound { .. } if !text.contains("NoSuchBucket") => BucketError::NotFound(text),
         PermissionDenied { .. } | Unauthenticated { .. } => BucketError::Denied(text),

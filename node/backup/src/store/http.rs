@@ -3,6 +3,7 @@
 //! Unless the user has asked for the credentials of the environment, it rejects the addresses of
 //! cloud metadata services. A URL or a redirected DNS name can therefore not reach one.
 
+use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -14,15 +15,17 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
-use quorate_api::tls::{files, provider};
+use quorate_api::tls::{Reason, Trust, files, provider, reason};
 use rustls::{ClientConfig, RootCertStore};
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{io, vec};
 
+const CA: &str = "the bucket's CA";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Servers close idle connections after about 20 seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -38,16 +41,17 @@ pub(super) struct Http {
 
 impl Http {
     pub fn new(ca: Option<&[u8]>, allows_metadata: bool) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let mut trusted = rustls_native_certs::load_native_certs().certs;
+        trusted.retain(|it| RootCertStore::empty().add(it.clone()).is_ok());
         if let Some(pem) = ca {
-            let certificates = files::certificates("the bucket's CA", pem);
-            roots.add_parsable_certificates(certificates.map_err(|error| error.to_string())?);
+            trusted.extend(files::certificates(CA, pem).map_err(|error| error.to_string())?);
         }
+        let trust = Trust::new(CA, trusted).map_err(|error| error.to_string())?;
         let tls = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust))
             .with_no_client_auth();
         let mut tcp = Tcp::new_with_resolver(Resolver { allows_metadata });
         tcp.enforce_http(false);
@@ -86,19 +90,35 @@ impl HttpService for Http {
             };
             HttpError::new(kind, io::Error::other(innermost(&error)))
         })?;
+        // Amazon S3 names the right region only in this header.
+        let region = response.headers().get("x-amz-bucket-region");
+        let region = region.filter(|_| response.status() == StatusCode::MOVED_PERMANENTLY);
+        if let Some(region) = region.and_then(|it| it.to_str().ok()) {
+            let why = format!("the bucket is in the region {region}. Set that as the region");
+            return Err(HttpError::new(
+                HttpErrorKind::Unknown,
+                io::Error::other(why),
+            ));
+        }
         let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))
     }
 }
 
 /// The outer errors say only which layer failed.
-fn innermost(error: &dyn Error) -> String {
-    let text = error.source().map_or_else(|| error.to_string(), innermost);
-    match text.contains("UnknownIssuer") {
-        true => {
+fn innermost(error: &(dyn Error + 'static)) -> String {
+    let wrapped = error
+        .downcast_ref::<io::Error>()
+        .and_then(io::Error::get_ref);
+    if let Some(inner) = wrapped.map(|it| it as &dyn Error).or(error.source()) {
+        return innermost(inner);
+    }
+    match error.downcast_ref().map(reason::explain) {
+        Some(it) if it.reason == Reason::UnknownAuthority => {
             "the server's certificate is from an unknown CA. Give the CA's certificate".to_owned()
         }
-        false => text,
+        Some(it) => format!("the TLS handshake with the server failed: {}", it.text),
+        None => error.to_string(),
     }
 }
 

@@ -144,13 +144,18 @@ impl Location {
         })
     }
 
+    /// Returns the URL of the archive in its normal form.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
     /// Returns whether the URL names a kept snapshot instead of a whole archive.
     pub fn is_kept(&self) -> bool {
         self.kept.is_some()
     }
 }
 
-fn check_access(provider: Provider, access: &Access) -> Result<(), String> {
+pub(super) fn check_access(provider: Provider, access: &Access) -> Result<(), String> {
     let Access {
         endpoint,
         region,

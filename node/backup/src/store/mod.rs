@@ -1,10 +1,11 @@
 //! The real buckets: S3 and compatible servers, GCS, Azure and directories.
 //!
-//! `location` checks the settings, `secrets` reads their files, `providers` builds a client on
-//! `http`, and `bucket` adapts that to `env::Bucket`. This is the only part of the crate that does
-//! its own I/O.
+//! `location` checks the settings, `secrets` reads their files and `credentials` parses those.
+//! `providers` builds a client on `http`, and `bucket` adapts that to `env::Bucket`. This is the
+//! only part of the crate that does its own I/O.
 
 mod bucket;
+mod credentials;
 mod http;
 mod location;
 mod providers;
@@ -46,10 +47,22 @@ impl Location {
         let (store, root) = match self.provider {
             Provider::Directory => providers::directory(self)?,
             _ => {
+                for name in secrets.entries.iter().flat_map(|it| &it.ignored) {
+                    tracing::warn!(
+                        name,
+                        "the bucket's credentials have an entry that is ignored"
+                    );
+                }
                 let http = Http::new(secrets.ca.as_deref(), secrets.entries.is_none())?;
                 providers::build(self, secrets, http)?
             }
         };
-        Ok(Store { store, root })
+        let is_directory = self.provider == Provider::Directory;
+        let directory = is_directory.then(|| format!("/{}", self.path).into());
+        Ok(Store {
+            store,
+            root,
+            directory,
+        })
     }
 }

@@ -1,18 +1,18 @@
 //! Builds the `object_store` client of each provider.
 
-use super::location::{Location, Provider};
-use super::secrets::{self, Secrets};
-use object_store::aws::AmazonS3Builder;
+use super::credentials as names;
+use super::location::{Access, Location, Provider, check_access};
+use super::secrets::Secrets;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::HttpConnector;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryConfig};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-type S3Setter = fn(AmazonS3Builder, String) -> AmazonS3Builder;
 
 /// Returns the client, and the path of the archive in it.
 pub(super) fn build(
@@ -21,7 +21,7 @@ pub(super) fn build(
     http: impl HttpConnector,
 ) -> Result<(Arc<dyn ObjectStore>, Path), String> {
     let store: Result<Arc<dyn ObjectStore>, _> = match location.provider {
-        Provider::S3 => s3(location, secrets)
+        Provider::S3 => s3(location, secrets)?
             .with_http_connector(http)
             .build()
             .map(|it| Arc::new(it) as _),
@@ -29,7 +29,7 @@ pub(super) fn build(
             .with_http_connector(http)
             .build()
             .map(|it| Arc::new(it) as _),
-        Provider::Azure => azure(location, secrets)
+        Provider::Azure => azure(location, secrets)?
             .with_http_connector(http)
             .build()
             .map(|it| Arc::new(it) as _),
@@ -58,7 +58,7 @@ pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Pa
     ))
 }
 
-/// The callers retry too, and they report each failure.
+/// The uploader and a restore retry for longer, and they report the failure meanwhile.
 fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: 3,
@@ -68,50 +68,93 @@ fn retry() -> RetryConfig {
 }
 
 fn entry<'a>(secrets: &'a Secrets, name: &str) -> Option<&'a String> {
-    secrets.entries.as_ref()?.get(name)
+    secrets.entries.as_ref()?.values.get(name)
 }
 
-fn s3(location: &Location, secrets: &Secrets) -> AmazonS3Builder {
-    let mut builder = match secrets.entries {
-        None => AmazonS3Builder::from_env(),
-        Some(_) => AmazonS3Builder::new(),
+/// Returns the endpoint and the region. Flags and fields win over the credentials' entries.
+fn address(
+    location: &Location,
+    endpoint: Option<String>,
+    region: Option<String>,
+) -> Result<Access, String> {
+    let endpoint = endpoint.map(|it| {
+        if it.contains("://") {
+            it
+        } else {
+            format!("https://{it}")
+        }
+    });
+    let given = location.access.clone();
+    let access = Access {
+        endpoint: given.endpoint.or(endpoint),
+        region: given.region.or(region),
+        ..given
     };
-    let settings: [(_, S3Setter); 5] = [
-        (
-            entry(secrets, secrets::AWS_KEY_ID),
-            AmazonS3Builder::with_access_key_id,
-        ),
-        (
-            entry(secrets, secrets::AWS_SECRET),
-            AmazonS3Builder::with_secret_access_key,
-        ),
-        (
-            entry(secrets, secrets::AWS_TOKEN),
-            AmazonS3Builder::with_token,
-        ),
-        (
-            location.access.endpoint.as_ref(),
-            AmazonS3Builder::with_endpoint,
-        ),
-        (
-            location.access.region.as_ref(),
-            AmazonS3Builder::with_region,
-        ),
-    ];
-    for (value, set) in settings {
-        if let Some(value) = value {
-            builder = set(builder, value.clone());
+    check_access(location.provider, &access).map_err(|why| format!("in the credentials, {why}"))?;
+    Ok(access)
+}
+
+fn s3(location: &Location, secrets: &Secrets) -> Result<AmazonS3Builder, String> {
+    let mut values: BTreeMap<String, String> = match &secrets.entries {
+        Some(entries) => entries
+            .values
+            .iter()
+            .map(|(name, it)| ((*name).into(), it.clone()))
+            .collect(),
+        None => std::env::vars_os()
+            .filter_map(|(name, it)| name.into_string().ok().zip(it.into_string().ok()))
+            .collect(),
+    };
+    values.retain(|name, _| name.starts_with("AWS_"));
+    // The default of s3cmd names no region, so the library's own address is better.
+    let endpoint = values
+        .remove(names::AWS_ENDPOINT)
+        .filter(|it| it != "s3.amazonaws.com");
+    let Access {
+        mut endpoint,
+        region,
+        ..
+    } = address(location, endpoint, values.remove(names::AWS_REGION))?;
+    let is_virtual = values.get(names::AWS_VIRTUAL_HOSTED);
+    let is_virtual =
+        is_virtual.is_some_and(|it| ["true", "1", "yes", "y", "on"].contains(&&*it.to_lowercase()));
+    let host_start = format!("://{}.", location.bucket);
+    if let Some(endpoint) = endpoint
+        .as_mut()
+        .filter(|it| is_virtual && !it.contains(&host_start))
+    {
+        *endpoint = endpoint
+            .trim_end_matches('/')
+            .replacen("://", &host_start, 1);
+    }
+    values.extend(endpoint.map(|it| (names::AWS_ENDPOINT.to_owned(), it)));
+    values.extend(region.map(|it| (names::AWS_REGION.to_owned(), it)));
+    if values.contains_key(names::AWS_KMS_KEY) {
+        values.retain(|name, it| name != names::AWS_SSE || it != "AES256");
+        values
+            .entry(names::AWS_SSE.to_owned())
+            .or_insert("aws:kms".to_owned());
+    }
+    // A bucket with Object Lock requires a checksum.
+    values
+        .entry(names::AWS_CHECKSUM.to_owned())
+        .or_insert("sha256".to_owned());
+    values.retain(|name, it| name != names::AWS_CHECKSUM || !it.eq_ignore_ascii_case("none"));
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in values {
+        if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {
+            builder = builder.with_config(key, value);
         }
     }
     // Not every compatible server can delete several objects in one request.
-    builder
+    Ok(builder
         .with_bucket_name(&location.bucket)
         .with_disable_bulk_delete(true)
-        .with_retry(retry())
+        .with_retry(retry()))
 }
 
 fn google(location: &Location, secrets: &Secrets) -> GoogleCloudStorageBuilder {
-    let mut builder = match entry(secrets, secrets::GOOGLE_KEY) {
+    let mut builder = match entry(secrets, names::GOOGLE_KEY) {
         None => GoogleCloudStorageBuilder::from_env(),
         Some(key) => GoogleCloudStorageBuilder::new().with_service_account_key(key),
     };
@@ -123,28 +166,39 @@ fn google(location: &Location, secrets: &Secrets) -> GoogleCloudStorageBuilder {
         .with_retry(retry())
 }
 
-fn azure(location: &Location, secrets: &Secrets) -> MicrosoftAzureBuilder {
+fn azure(location: &Location, secrets: &Secrets) -> Result<MicrosoftAzureBuilder, String> {
     let mut builder = match secrets.entries {
         None => MicrosoftAzureBuilder::from_env(),
         Some(_) => MicrosoftAzureBuilder::new(),
     };
+    let entry = |name| entry(secrets, name).cloned();
+    let (account, suffix) = (entry(names::AZURE_ACCOUNT), entry(names::AZURE_SUFFIX));
+    let of_cloud = account
+        .as_ref()
+        .zip(suffix)
+        .map(|(account, it)| format!("{account}.blob.{it}"));
+    let access = address(location, entry(names::AZURE_ENDPOINT).or(of_cloud), None)?;
     for (key, value) in [
-        (
-            AzureConfigKey::AccountName,
-            entry(secrets, secrets::AZURE_ACCOUNT),
-        ),
-        (
-            AzureConfigKey::AccessKey,
-            entry(secrets, secrets::AZURE_KEY),
-        ),
-        (AzureConfigKey::SasKey, entry(secrets, secrets::AZURE_SAS)),
-        (AzureConfigKey::Endpoint, location.access.endpoint.as_ref()),
+        (AzureConfigKey::AccountName, account),
+        (AzureConfigKey::AccessKey, entry(names::AZURE_KEY)),
+        (AzureConfigKey::SasKey, entry(names::AZURE_SAS)),
+        (AzureConfigKey::Endpoint, access.endpoint),
     ] {
         if let Some(value) = value {
             builder = builder.with_config(key, value);
         }
     }
-    builder
+    if builder
+        .get_config_value(&AzureConfigKey::AccountName)
+        .is_none()
+    {
+        return Err(format!(
+            "ambient credentials need the storage account. Set the environment variable {}, in a \
+             KvCluster with spec.env",
+            names::AZURE_ACCOUNT
+        ));
+    }
+    Ok(builder
         .with_container_name(&location.bucket)
-        .with_retry(retry())
+        .with_retry(retry()))
 }

@@ -1,37 +1,23 @@
 //! Reads the credentials, the CA and the keys of a location. Errors never quote their content.
 
+use super::credentials::{
+    self, AWS_KEY_ID, AWS_SECRET, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Entries, GOOGLE_KEY,
+};
 use super::location::{Content, Credentials, Location, Provider};
 use crate::keys::Keys;
 use quorate_api::text;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-pub(super) const AWS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-pub(super) const AWS_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-pub(super) const AWS_TOKEN: &str = "AWS_SESSION_TOKEN";
-pub(super) const GOOGLE_KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
-pub(super) const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT_NAME";
-pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_ACCOUNT_KEY";
-pub(super) const AZURE_SAS: &str = "AZURE_STORAGE_SAS_KEY";
-const NAMES: [&str; 7] = [
-    AWS_KEY_ID,
-    AWS_SECRET,
-    AWS_TOKEN,
-    GOOGLE_KEY,
-    AZURE_ACCOUNT,
-    AZURE_KEY,
-    AZURE_SAS,
-];
-
 /// What a client of the bucket is built from. It is rebuilt when this changes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Secrets {
-    /// The credentials by name, or `None` for those of the environment.
-    pub entries: Option<BTreeMap<&'static str, String>>,
+    /// The credentials, or `None` for those of the environment.
+    pub entries: Option<Entries>,
     pub ca: Option<Vec<u8>>,
 }
 
@@ -39,11 +25,13 @@ impl Secrets {
     pub fn read(location: &Location) -> Result<Self, String> {
         let (source, entries) = match &location.access.credentials {
             None | Some(Credentials::Ambient) => (String::new(), None),
-            Some(Credentials::Entries(entries)) => {
-                let pairs = entries
+            Some(Credentials::Entries(pairs)) => {
+                let (source, mut entries) = ("the credentials Secret", Entries::default());
+                let added = pairs
                     .iter()
-                    .map(|(name, value)| (name.as_str(), value.as_str()));
-                ("the credentials Secret".to_owned(), Some(known(pairs)))
+                    .try_for_each(|(name, it)| entries.add(name, it));
+                added.map_err(|why| format!("{source} {why}"))?;
+                (source.to_owned(), Some(entries))
             }
             Some(Credentials::Path(path)) => {
                 let source = format!("the credentials path {path:?}");
@@ -52,7 +40,7 @@ impl Secrets {
             }
         };
         if let Some(entries) = &entries {
-            check(location.provider, entries).map_err(|why| format!("{source} {why}"))?;
+            check(location.provider, &entries.values).map_err(|why| format!("{source} {why}"))?;
         }
         let ca = location.access.ca.as_ref().map(|ca| content("CA", ca));
         let ca = ca.transpose()?.map(|(_, pem)| pem);
@@ -91,13 +79,14 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-fn read_credentials(path: &Path) -> Result<BTreeMap<&'static str, String>, String> {
+fn read_credentials(path: &Path) -> Result<Entries, String> {
     let read_text = |path: &Path| {
         let bytes = read(path).map_err(|error| format!("cannot be read: {error}"))?;
         text::decode(&bytes).map_err(|error| error.to_string())
     };
+    let mut entries = Entries::default();
     if !path.is_dir() {
-        return parse(&read_text(path)?);
+        return entries.add_file(&read_text(path)?).map(|()| entries);
     }
     // The kubelet swaps the files of a Secret through one link. Resolving it once keeps an old key
     // ID from being paired with a new secret.
@@ -105,48 +94,12 @@ fn read_credentials(path: &Path) -> Result<BTreeMap<&'static str, String>, Strin
         .join("..data")
         .canonicalize()
         .unwrap_or_else(|_| path.to_owned());
-    let mut values = Vec::new();
-    for name in NAMES.into_iter().filter(|name| dir.join(name).exists()) {
-        values.push((name, read_text(&dir.join(name))?));
+    let files = std::fs::read_dir(&dir).map_err(|error| format!("cannot be read: {error}"))?;
+    let names = files.filter_map(|it| it.ok()?.file_name().into_string().ok());
+    for name in BTreeSet::from_iter(names.filter(|it| credentials::is_entry(it))) {
+        entries.add(&name, &read_text(&dir.join(&name))?)?;
     }
-    Ok(known(
-        values.iter().map(|(name, value)| (*name, value.as_str())),
-    ))
-}
-
-/// Parses `NAME=VALUE` lines as shells and the AWS CLI write them, or Google's JSON key file.
-fn parse(file: &str) -> Result<BTreeMap<&'static str, String>, String> {
-    if file.trim_start().starts_with('{') {
-        return Ok(known([(GOOGLE_KEY, file)].into_iter()));
-    }
-    let lines = file.lines().map(str::trim);
-    if lines.clone().filter(|line| line.starts_with('[')).count() > 1 {
-        return Err("has several profiles. Copy the one to use into a file of its own".to_owned());
-    }
-    let pairs = lines.filter_map(|line| line.trim_start_matches("export ").split_once('='));
-    Ok(known(
-        pairs.map(|(name, value)| (name, unquoted(value.trim()))),
-    ))
-}
-
-/// Returns a value without its quotes, or without a comment after it.
-fn unquoted(value: &str) -> &str {
-    match value.chars().next() {
-        Some(quote @ ('"' | '\'')) => value[1..].split(quote).next(),
-        _ => value.split(" #").next(),
-    }
-    .unwrap_or_default()
-}
-
-fn known<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'static str, String> {
-    let entry = |(name, value): (&str, &str)| {
-        let name = NAMES
-            .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(name.trim()))?;
-        let value = value.trim_start_matches('\u{feff}').trim();
-        (!value.is_empty()).then(|| (name, value.to_owned()))
-    };
-    pairs.filter_map(entry).collect()
+    Ok(entries)
 }
 
 /// A builder that lacks a credential would fall back to the cloud's metadata service.
@@ -161,7 +114,11 @@ fn check(provider: Provider, entries: &BTreeMap<&'static str, String>) -> Result
         .iter()
         .find(|it| !it.iter().any(|it| entries.contains_key(it)))
     {
-        return Err(format!("has no {}. Add it", names.join(" or ")));
+        let lines = Vec::from_iter(needed.iter().map(|it| format!("{}=VALUE", it[0])));
+        let (missing, lines) = (names.join(" or "), lines.join(" and "));
+        return Err(format!(
+            "has no {missing}. It needs entries such as {lines}"
+        ));
     }
     // The library panics on a value that is not valid in an HTTP header.
     let mut in_headers = entries.iter().filter(|(name, _)| **name != GOOGLE_KEY);

@@ -11,7 +11,7 @@ use object_store::client::{
 use quorate_base::env::{Bucket as _, BucketError};
 use std::sync::{Arc, Mutex};
 
-/// Records the URL and the authorization of each request, and denies it.
+/// Records the URL and the headers of each request, and denies it.
 #[derive(Clone, Debug, Default)]
 struct Recorder(Arc<Mutex<Vec<String>>>);
 
@@ -25,9 +25,10 @@ impl HttpConnector for Recorder {
 impl HttpService for Recorder {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let line = format!(
-            "{} {:?}",
+            "{} {:?} {:?}",
             request.uri(),
-            request.headers().get("authorization").map(|it| it.to_str())
+            request.headers().get("authorization").map(|it| it.to_str()),
+            request.headers()
         );
         self.0.lock().unwrap().push(line);
         Ok(http::Response::builder()
@@ -58,7 +59,13 @@ fn entries(pairs: &[(&str, &str)]) -> Credentials {
 fn first_request(location: &Location) -> (String, BucketError) {
     let (recorder, secrets) = (Recorder::default(), Secrets::read(location).unwrap());
     let (store, root) = providers::build(location, &secrets, recorder.clone()).unwrap();
-    let error = Store { store, root }.put("object", "x".into()).unwrap_err();
+    let error = Store {
+        store,
+        root,
+        directory: None,
+    }
+    .put("object", "x".into())
+    .unwrap_err();
     let first = recorder.0.lock().unwrap()[0].clone();
     (first, error)
 }
@@ -104,6 +111,56 @@ fn given_credentials_sign_the_first_request_which_goes_to_the_bucket() {
 }
 
 #[test]
+fn settings_among_the_credentials_shape_the_request() {
+    let request =
+        |url: &str, file: &str| first_request(&location(url, entries(&[("cloud", file)]))).0;
+    let s3 = |more: &str| request("s3://b/p", &format!("access_key=id\nsecret_key=x\n{more}"));
+    let hosted = "AWS_ENDPOINT_URL=https://s3.example.com\nAWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
+    for (more, expected) in [
+        ("", "x-amz-checksum-sha256"),
+        ("AWS_REGION=eu-central-1", "/eu-central-1/s3/"),
+        (
+            "host_base = s3.example.com",
+            "https://s3.example.com/b/p/object",
+        ),
+        (hosted, "https://b.s3.example.com/p/object"),
+        (
+            "AWS_SSE_KMS_KEY_ID=key",
+            r#""x-amz-server-side-encryption": "aws:kms""#,
+        ),
+    ] {
+        assert!(s3(more).contains(expected), "{more}: {}", s3(more));
+    }
+    assert!(!s3("AWS_CHECKSUM_ALGORITHM=none").contains("x-amz-checksum"));
+    for (file, expected) in [
+        (
+            "AZURE_STORAGE_ACCOUNT=me\nAZURE_STORAGE_KEY=eA==",
+            "me.blob.core.windows.net",
+        ),
+        (
+            "DefaultEndpointsProtocol=https;AccountName=me;AccountKey=eA==;EndpointSuffix=example.com",
+            "https://me.blob.example.com/b/p/object",
+        ),
+    ] {
+        assert!(request("az://b/p", file).contains(expected), "{file}");
+    }
+}
+
+#[test]
+fn an_expired_session_token_counts_as_denied() {
+    let response =
+        "status code: 400 Bad Request: <Code>ExpiredToken</Code><Message>expired</Message>";
+    let error = object_store::Error::Generic {
+        store: "S3",
+        source: response.into(),
+    };
+    assert!(matches!(
+        super::bucket::classify(&error),
+        BucketError::Denied(_)
+    ));
+}
+
+#[test]
 fn a_missing_credential_is_an_error_before_any_client_is_built() {
     for (url, given, missing) in [
         ("s3://b", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"),
@@ -145,13 +202,25 @@ fn credentials_are_read_from_the_files_that_people_have() {
     let dir = tempfile::tempdir().unwrap();
     let read =
         |path: &std::path::Path| Secrets::read(&location("s3://b", Credentials::Path(path.into())));
-    let values =
-        |path: &std::path::Path| Vec::from_iter(read(path).unwrap().entries.unwrap().into_values());
+    let values = |path: &std::path::Path| {
+        Vec::from_iter(read(path).unwrap().entries.unwrap().values.into_values())
+    };
     let file = dir.path().join("file");
     for text in [
         "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=",
         "\u{feff}export AWS_ACCESS_KEY_ID='id'\r\nexport AWS_SECRET_ACCESS_KEY=\"a/b=\" # May\r\n",
         "[default]\n# aws_access_key_id = old\naws_access_key_id = id\naws_secret_access_key = a/b=\n",
+        "[other]\naws_access_key_id=no\n[default]\naccess_key = id\nsecret_key = a/b=\n[last]\nregion=x",
+        "[default]\naccess_key = id\nkms_key = \nsecret_key = a/b=\nserver_side_encryption = False",
+        "AWSAccessKeyId=id\r\nAWSSecretKey=a/b=",
+        "[remote]\ntype = s3\naccess_key_id = id\nsecret_access_key = a/b=",
+        "\u{feff}User name,Access key ID,Secret access key\r\nada,id,a/b=\r\n",
+        r#"{"AccessKey": {"UserName": "ada", "AccessKeyId": "id", "SecretAccessKey": "a/b="}}"#,
+        r#"{"url": "http://console", "accessKey": "id", "secretKey": "a/b=", "api": "s3v4"}"#,
+        "$Env:AWS_ACCESS_KEY_ID=\"id\"\r\n$Env:AWS_SECRET_ACCESS_KEY=\"a/b=\"\r\n",
+        "SET AWS_ACCESS_KEY_ID=id\r\nset \"AWS_SECRET_ACCESS_KEY=a/b=\"\r\n",
+        "export AWS_ACCESS_KEY_ID=id;\nexport AWS_SECRET_ACCESS_KEY=a/b=;",
+        "AWS_ACCESS_KEY_ID: id\nAWS_SECRET_ACCESS_KEY: 'a/b='",
     ] {
         std::fs::write(&file, text).unwrap();
         assert_eq!(values(&file), ["id", "a/b="], "{text}");

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::names::{Base, KEPT, Point, TimelineName};
 use crate::prune;
 use quorate_base::env::threads::sleep;
-use quorate_kv::Archive as SnapshotFile;
+use quorate_kv::{Archive as SnapshotFile, CLOCK_TOLERANCE_MS};
 use quorate_raft::mark;
 use std::time::Duration;
 
@@ -41,6 +41,9 @@ pub(super) fn upload_base(
         shared.signal(|signals| signals.is_hurried = true);
         sleep(LOG_PAUSE * (1 << waits));
         shared.check_running()?;
+        if shared.record().timeline.is_some_and(|it| it != timeline) {
+            return Err(Error::Interrupted);
+        }
         let logs = Timeline::list_logs(archive, timeline, base.at.position)?;
         if logs.iter().any(|log| log.to.unix_ms + 1 >= base.at.unix_ms) {
             put_marker(shared, archive, &folder, &base, parts)?;
@@ -73,12 +76,15 @@ pub(super) fn upload_kept(
     Ok(base)
 }
 
-/// Applies the retention, if there is one.
-pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName) {
-    let Some(retention_ms) = shared.settings.retention_ms else {
+/// Applies the retention, if there is one. While the clock is in doubt, that waits for a later
+/// base.
+pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName, base: &Base) {
+    let time = shared.handle.time();
+    let is_trusted = time.is_settled && time.skew_ms == 0;
+    let Some(retention_ms) = shared.settings.retention_ms.filter(|_| is_trusted) else {
         return;
     };
-    let result = prune::expire(archive, timeline, retention_ms, &mut |_, _| {
+    let result = prune::expire(archive, (timeline, base), retention_ms, &mut |_, _| {
         shared.check_running()
     });
     match &result {
@@ -109,6 +115,13 @@ fn upload_parts(
             part.extend_from_slice(&piece);
         }
         if part.is_empty() {
+            let name = base.count(folder, parts);
+            put(
+                shared,
+                archive,
+                &name,
+                &archive.seal(&name, &[], &shared.rng),
+            )?;
             return Ok((base, parts));
         }
         let name = base.part(folder, parts);
@@ -134,11 +147,13 @@ fn take(shared: &Shared, archive: &Archive) -> Result<(SnapshotFile, Base), Erro
     let backup = reader.backup();
     shared.await_durable(&reader.log())?;
     let file = backup.take()?;
+    let now_ms = shared.unix_ms();
+    let changed_ms = Some(reader.last_change_ms()).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
     let base = Base {
         at: Point {
             position: file.snapshot().mark().into(),
             revision: file.snapshot().revision().max(1),
-            unix_ms: shared.clock.unix_ms().max(reader.last_change_ms()),
+            unix_ms: now_ms.max(changed_ms.unwrap_or(0)),
         },
         bytes: file.remaining_bytes(),
         key: archive.keys.writing_id(),
@@ -170,6 +185,8 @@ fn put(shared: &Shared, archive: &Archive, name: &str, sealed: &bytes::Bytes) ->
     loop {
         shared.check_running()?;
         match archive.put(name, sealed.clone()) {
+            // A write-once bucket rejects the repetition of a request whose response was lost.
+            Err(_) if attempts > 1 && archive.has(name) => return Ok(()),
             Err(_) if attempts < PUT_ATTEMPTS => attempts += 1,
             result => return result,
         }

@@ -6,7 +6,7 @@
 
 use crate::error::Error;
 use crate::names::{Log, Point, Position};
-use quorate_kv::{Digest, changed_at_ms};
+use quorate_kv::{CLOCK_TOLERANCE_MS, Digest, dated_at_ms};
 use quorate_raft::{LogIndex, mark};
 use quorate_storage::revision_log::{Fed, LogReader, Place};
 use std::ops::ControlFlow;
@@ -23,25 +23,31 @@ pub(super) struct Cut {
 }
 
 /// Reads the durable records after `end`, and stops at the first mark after `bytes_max`. `place`
-/// is a hint from the previous cut. Returns `None` if this member does not have those records.
+/// is a hint from the previous cut. Timestamps that are ahead of `now_ms` prove no time. Returns
+/// `None` if this member does not have those records.
 pub(super) fn cut(
     log: &LogReader,
     end: Point,
     place: Option<Place>,
-    bytes_max: usize,
+    limits: (usize, u64),
 ) -> Result<Option<Cut>, Error> {
     if let Some(place) = place
-        && let Some(cut) = read(log, end, place, bytes_max)?
+        && let Some(cut) = read(log, end, place, limits)?
     {
         return Ok(Some(cut));
     }
     match log.seek(LogIndex(end.position.index))? {
-        Some(place) => read(log, end, place, bytes_max),
+        Some(place) => read(log, end, place, limits),
         None => Ok(None),
     }
 }
 
-fn read(log: &LogReader, end: Point, from: Place, bytes_max: usize) -> Result<Option<Cut>, Error> {
+fn read(
+    log: &LogReader,
+    end: Point,
+    from: Place,
+    (bytes_max, now_ms): (usize, u64),
+) -> Result<Option<Cut>, Error> {
     let mut digest = Digest(from.mark.digest);
     let mut has_joined = digest.0 == end.position.digest;
     let (mut to, mut next, mut records, mut is_intact) = (end, from, Vec::new(), true);
@@ -53,7 +59,9 @@ fn read(log: &LogReader, end: Point, from: Place, bytes_max: usize) -> Result<Op
                     packed.write(&mut records);
                     to.revision = to.revision.max(record.revision());
                     // The next change can have the same timestamp, but no earlier one.
-                    let covered_ms = changed_at_ms(&record).unwrap_or(0).saturating_sub(1);
+                    let dated =
+                        dated_at_ms(&record).filter(|it| *it <= now_ms + CLOCK_TOLERANCE_MS);
+                    let covered_ms = dated.unwrap_or(0).saturating_sub(1);
                     to.unix_ms = to.unix_ms.max(covered_ms);
                 } else {
                     has_joined = digest.0 == end.position.digest;
@@ -85,4 +93,47 @@ fn read(log: &LogReader, end: Point, from: Place, bytes_max: usize) -> Result<Op
         records,
         next,
     }))
+}
+
+/// How a position in the archive relates to the history of a member that is up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Relation {
+    Contains,
+    /// The member has rewritten the segment that would tell.
+    Unknown,
+    Differs,
+}
+
+/// Looks for the position's digest in the batch that has its index.
+pub(super) fn relation(log: &LogReader, position: Position) -> Result<Relation, Error> {
+    if log.durable().0.applied.index.0 < position.index {
+        return Ok(Relation::Differs);
+    }
+    let Some(from) = log.seek(LogIndex(position.index))? else {
+        return Ok(Relation::Unknown);
+    };
+    let (mut digest, mut found) = (Digest(from.mark.digest), Relation::Unknown);
+    if digest.0 == position.digest {
+        return Ok(Relation::Contains);
+    } else if from.mark.applied.index.0 == position.index {
+        return Ok(Relation::Differs);
+    }
+    log.feed(from, &mut |fed| {
+        match fed {
+            Fed::Record(record, _) => digest.add(&record),
+            Fed::Mark(place) if digest.0 != place.mark.digest => return ControlFlow::Break(()),
+            Fed::Mark(place) if place.mark.applied.index.0 >= position.index => {
+                found = Relation::Differs;
+            }
+            Fed::Mark(_) => {}
+        }
+        if digest.0 == position.digest {
+            found = Relation::Contains;
+        }
+        match found {
+            Relation::Unknown => ControlFlow::Continue(()),
+            Relation::Contains | Relation::Differs => ControlFlow::Break(()),
+        }
+    })?;
+    Ok(found)
 }

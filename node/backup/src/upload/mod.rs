@@ -1,12 +1,14 @@
 //! Continuous backup inside a member.
 //!
 //! The [`Archiver`] uses the member as a client would, on threads of its own. No request ever waits
-//! for it, and none of its errors stops the member. Its only effect on the member is the hold on
-//! segments that are not archived yet, which the compactor ends by itself when space gets short.
+//! for it, and none of its errors stops the member. It holds the segments that are not archived
+//! yet, until space gets short, and it proposes a command when it starts a timeline or falls
+//! behind.
 
 mod base;
 mod cut;
 mod frontier;
+mod joining;
 mod report;
 mod uploader;
 
@@ -15,27 +17,30 @@ pub use report::{Health, Report};
 use crate::archive::{Archive, Opener};
 use crate::error::Error;
 use crate::names::{Base, KEPT};
+use crate::record::Record;
+use quorate_base::codec::{self, encoded};
 use quorate_base::env::locks::{Condvar, Mutex};
-use quorate_base::env::threads::{sleep, spawn};
+use quorate_base::env::threads::{sleep, spawn, wait_for};
 use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::{Alarm, AlarmKind, Reader};
-use quorate_member::Handle;
 use quorate_member::config::Backup;
 use quorate_member::metrics::Metrics;
+use quorate_member::{Handle, Role};
 use quorate_storage::revision_log::{Hold, LogReader};
 use report::State;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use uploader::Uploader;
+use uploader::{BARRIER_TIMEOUT, Uploader};
 
 /// How long a member that stops tries to upload its last changes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often, and for how long, to check whether the applied state is durable.
 const DURABLE_POLL: Duration = Duration::from_millis(20);
 const DURABLE_TIMEOUT_MS: u64 = 10_000;
-/// Requests for the status make a follower list the bucket at most this often.
-const ASKED_PAUSE_MS: u64 = 5_000;
+/// The leader sends its report twice per election timeout, which is at most 50 seconds.
+const REPORT_AGE_MS_MAX: u64 = 30_000;
 
 /// The sizes and periods that users do not set. Tests make them small.
 #[derive(Clone, Copy, Debug)]
@@ -46,12 +51,14 @@ pub struct Tuning {
     pub part_bytes: usize,
     /// An idle cluster uploads an empty log this often, so that recent times can be restored.
     pub heartbeat_ms: u64,
-    /// The leader lists its timeline this often.
+    /// The leader checks the archive this often.
     pub survey_ms: u64,
     /// A base is due after this time.
     pub base_age_ms: u64,
     /// A base is due after this many logs.
     pub base_logs: u64,
+    /// A base that only saves time in a restore comes at least this long after the last one.
+    pub base_pause_ms: u64,
 }
 
 impl Default for Tuning {
@@ -60,9 +67,10 @@ impl Default for Tuning {
             log_bytes: 4 << 20,
             part_bytes: 8 << 20,
             heartbeat_ms: 300_000,
-            survey_ms: 3_600_000,
+            survey_ms: 300_000,
             base_age_ms: 24 * 3_600_000,
             base_logs: 20_000,
+            base_pause_ms: 60_000,
         }
     }
 }
@@ -90,11 +98,12 @@ pub struct Setup {
 /// Requests to the uploader.
 #[derive(Clone, Copy, Debug, Default)]
 struct Signals {
-    /// A client or a base upload is waiting for the next round.
+    /// A base upload is waiting for the next log.
     is_hurried: bool,
-    /// A status request needs the archive's end.
-    is_asked: bool,
-    asked_again_ms: u64,
+    /// A client is waiting for a listing that shows its writes.
+    is_awaited: bool,
+    /// That client also needs a base at or after this index.
+    base_index: u64,
     is_closing: bool,
     is_dropped: bool,
 }
@@ -159,6 +168,10 @@ impl Archiver {
             wake: Condvar::new(),
             keeping: Mutex::default(),
         });
+        let reporter = Arc::downgrade(&shared);
+        shared.handle.set_backup_reporter(Arc::new(move || {
+            Some(encoded(&reporter.upgrade()?.own_report()).into())
+        }));
         let (uploader, (end, ended)) = (Uploader::new(Arc::clone(&shared)), oneshot::channel());
         spawn("backup", move || {
             let _end: oneshot::Sender<()> = end;
@@ -178,30 +191,46 @@ impl Archiver {
         format!("{}/{KEPT}/{name}", self.url().trim_end_matches('/'))
     }
 
-    /// Returns what this member knows, without contacting the bucket.
+    /// Returns the leader's report, without contacting it or the bucket. If there is none, the
+    /// health is unknown.
     pub fn report(&self) -> Report {
-        let shared = &self.shared;
-        let digest = shared
-            .handle
-            .reader()
-            .map(|it| it.log().snapshotter().newest_mark().digest);
-        let state = shared.state.lock();
-        state.report(digest, shared.now_ms(), shared.settings.interval_ms)
+        let (shared, status) = (&self.shared, self.shared.handle.status());
+        if status.role == Role::Leader {
+            return shared.own_report();
+        }
+        let leaders = shared
+            .last_report()
+            .filter(|(from, _)| *from == status.leader);
+        leaders.map_or_else(|| Report::unknown(status.leader), |(_, it)| it)
     }
 
-    /// Makes a follower list the bucket, unless it has just been asked to.
+    /// Asks the leader to check the archive, unless it has just done so.
     pub fn refresh(&self) {
-        let now_ms = self.shared.now_ms();
+        self.shared.handle.request_backup_check();
+    }
+
+    /// Makes this member upload now, even if it is a follower, and list the result. With a
+    /// `base_index` above 0, it also uploads a base unless there is one at or after that index.
+    pub fn hurry(&self, base_index: u64) {
         self.shared.signal(|signals| {
-            if now_ms >= signals.asked_again_ms {
-                (signals.is_asked, signals.asked_again_ms) = (true, now_ms + ASKED_PAUSE_MS);
-            }
+            signals.is_awaited = true;
+            signals.base_index = signals.base_index.max(base_index);
         });
     }
 
-    /// Makes this member upload now, even if it is a follower.
-    pub fn hurry(&self) {
-        self.shared.signal(|signals| signals.is_hurried = true);
+    /// Returns the report if a listing has shown a route to `index` from a complete base, which is
+    /// at or after `base_index`. Otherwise it returns this member's own failure, if it has one.
+    pub fn restorable(&self, index: u64, base_index: u64) -> Result<Report, Option<String>> {
+        let state = self.shared.state.lock();
+        let listed = state.listed.filter(|it| {
+            let has_base = it
+                .bases
+                .is_some_and(|it| it.1.at.position.index >= base_index);
+            has_base && it.end.position.index >= index
+        });
+        let listed = listed.ok_or_else(|| state.failure().map(|it| it.text.clone()))?;
+        drop(state);
+        Ok(self.report().with_listing(&listed))
     }
 
     /// Starts to upload a kept snapshot, or reports the progress of the one with this token.
@@ -244,7 +273,8 @@ impl Archiver {
                 &metrics.interval,
                 shared.settings.interval_ms.div_ceil(1000),
             ),
-            (&metrics.lag, report.lag_ms / 1000),
+            (&metrics.healthy, u64::from(report.health == Health::Ok)),
+            (&metrics.lag, uploads * report.lag_ms / 1000),
             (
                 &metrics.revision,
                 uploads * report.end.map_or(0, |(_, end)| end.revision),
@@ -285,8 +315,68 @@ impl Shared {
         self.clock.monotonic_ns() / 1_000_000
     }
 
+    /// Returns the time for a new object. A follower's must not be ahead of the leader's.
+    fn unix_ms(&self) -> u64 {
+        let time = self.handle.time();
+        match self.handle.status().role {
+            Role::Leader => time.unix_ms,
+            _ => time.earliest_ms,
+        }
+    }
+
     fn open(&self) -> Result<Archive, Error> {
         Ok((self.opener)()?.counted(&self.metrics))
+    }
+
+    /// Returns the state as this member's own uploads show it.
+    fn own_report(&self) -> Report {
+        let reader = self.handle.reader();
+        let digest = reader.map(|it| it.log().snapshotter().newest_mark().digest);
+        let behind_ms = self.record().behind_ms;
+        let recorded_lag_ms =
+            behind_ms.map_or(0, |it| self.handle.time().unix_ms.saturating_sub(it));
+        let times = (self.now_ms(), self.settings.interval_ms, recorded_lag_ms);
+        let report = self.state.lock().report(digest, times);
+        Report {
+            settings: self.compared_settings(),
+            ..report
+        }
+    }
+
+    /// Returns the settings that must be the same on every member.
+    fn compared_settings(&self) -> (String, bool) {
+        let url = self.settings.url.trim_end_matches('/');
+        (url.to_owned(), self.settings.key_file.is_some())
+    }
+
+    /// Returns the last report from a leader with its sender, unless it is too old.
+    fn last_report(&self) -> Option<(u64, Report)> {
+        let (from, age_ms, bytes) = self.handle.last_backup_report()?;
+        // A later version may append fields.
+        let report: Report = codec::Reader::new(&bytes, 0).read().ok()?;
+        (age_ms < REPORT_AGE_MS_MAX)
+            .then(|| (from, report.relayed(age_ms, &self.compared_settings())))
+    }
+
+    fn record(&self) -> Record {
+        let text = self.handle.reader().map(|it| it.backup_record());
+        Record::parse(&text.unwrap_or_default())
+    }
+
+    /// Changes the record in the replicated state, and returns it.
+    fn change_record(&self, change: impl FnOnce(&mut Record)) -> Result<Record, Error> {
+        let changed = async {
+            self.handle.read_barrier().await?;
+            let mut record = self.record();
+            change(&mut record);
+            let stored = self.handle.set_backup_record(record.to_string()).await;
+            stored.map(|()| record)
+        };
+        let result = wait_for(&mut pin!(changed), 2 * BARRIER_TIMEOUT);
+        let why = "the leader cannot record the state of the backup, because it cannot commit";
+        result
+            .and_then(Result::ok)
+            .ok_or_else(|| Error::Member(why.to_owned()))
     }
 
     fn signal(&self, change: impl FnOnce(&mut Signals)) {
@@ -297,11 +387,11 @@ impl Shared {
     /// Waits for a signal or for `pause`, and takes the signals.
     fn signals(&self, pause: Duration) -> Signals {
         let mut signals = self.signals.lock();
-        if !(signals.is_hurried || signals.is_asked || signals.is_closing || signals.is_dropped) {
+        if !(signals.is_hurried || signals.is_awaited || signals.is_closing || signals.is_dropped) {
             self.wake.wait_for(&mut signals, pause);
         }
         let taken = *signals;
-        (signals.is_hurried, signals.is_asked) = (false, false);
+        (signals.is_hurried, signals.is_awaited, signals.base_index) = (false, false, 0);
         taken
     }
 

@@ -2,18 +2,21 @@
 
 use super::frontier::Frontier;
 use crate::error::Error;
-use crate::names::{Base, Point, TimelineName};
+use crate::names::{Base, Point, Position, TimelineName};
+use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_base::env::BucketError;
 
 /// A change is late when it has waited this much longer than the interval.
 const LATE_MS: u64 = 60_000;
 /// A bucket counts as unreachable after this many failures in a row.
 const FAILURES_MIN: u32 = 2;
+/// Requests cause a check of the archive at most this often.
+const CHECK_PAUSE_MS: u64 = 500;
 
 /// Whether the archive is being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// The member has not read the archive yet.
+    /// The leader has not checked the archive yet, or this member has no report from it.
     Unknown,
     /// Everything up to the last interval can be restored.
     Ok,
@@ -25,21 +28,25 @@ pub enum Health {
     Denied,
     /// The bucket fails for another reason.
     Unreachable,
-    /// The credentials, the CA or the keys are missing or invalid.
+    /// The credentials, the CA or the keys are missing or invalid, or another cluster uses the URL.
     Misconfigured,
 }
 
-/// The state of continuous backup, as one member knows it.
+/// The state of continuous backup, as the leader knows it.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// Whether this member is the leader, which uploads.
     pub uploads: bool,
     /// The summary.
     pub health: Health,
-    /// What is wrong, unless the health is [`Health::Ok`] or [`Health::Unknown`].
+    /// What is wrong, unless the health is [`Health::Ok`].
     pub problem: Option<String>,
-    /// Whether the problem is a failure, and not just work that is still in progress.
+    /// Whether the problem is a failed request, after which the leader makes no check on demand.
     pub is_failing: bool,
+    /// The leader's URL, and whether it has encryption keys.
+    pub(super) settings: (String, bool),
+    /// How long ago the leader has checked the archive.
+    pub checked_ms: Option<u64>,
     /// The cluster's timeline and its end.
     pub end: Option<(TimelineName, Point)>,
     /// The oldest and the newest base of that timeline.
@@ -52,11 +59,95 @@ pub struct Report {
     pub prune_problem: Option<String>,
 }
 
+codec! {
+    enum Health {
+        0 = Unknown,
+        1 = Ok,
+        2 = NoBase,
+        3 = Lagging,
+        4 = Denied,
+        5 = Unreachable,
+        6 = Misconfigured,
+    }
+
+    struct Report { uploads, health, problem, is_failing, settings, checked_ms, end, bases, lag_ms, gap, prune_problem }
+    struct Base { at, bytes, key, id }
+    struct Point { position, revision, unix_ms }
+    struct Position { index, digest }
+}
+
+impl Codec for TimelineName {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.to_string().write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (what, number, at) = ("timeline name", 0, from.position());
+        Self::parse(&from.read::<String>()?).ok_or(DecodeError::Unknown { what, number, at })
+    }
+}
+
+impl Report {
+    /// Returns the report of a follower that has none from `leader`.
+    pub(super) fn unknown(leader: u64) -> Self {
+        let why = match leader {
+            0 => "the cluster has no leader, so nothing is uploaded".to_owned(),
+            _ => format!(
+                "the leader, member {leader:x}, does not report on the backup. Check that it has \
+                 the backup flags. If it runs version 0.1.1, ask it directly"
+            ),
+        };
+        Self {
+            uploads: false,
+            problem: Some(why),
+            ..State::default().report(None, (0, 0, 0))
+        }
+    }
+
+    /// Returns the leader's report as a follower with `settings` gives it, `age_ms` after it
+    /// arrived.
+    pub(super) fn relayed(mut self, age_ms: u64, settings: &(String, bool)) -> Self {
+        if self.settings != *settings {
+            let [theirs, ours] = [&self.settings, settings].map(|(url, is_encrypted)| {
+                format!(
+                    "{url} {} encryption",
+                    if *is_encrypted { "with" } else { "without" }
+                )
+            });
+            (self.health, self.is_failing) = (Health::Misconfigured, true);
+            self.problem = Some(format!(
+                "the leader backs up to {theirs}, but this member would back up to {ours}. Give \
+                 every member the same backup flags"
+            ));
+        }
+        Self {
+            uploads: false,
+            checked_ms: self.checked_ms.map(|it| it.saturating_add(age_ms)),
+            ..self
+        }
+    }
+
+    /// Adds what this member has just found in the archive.
+    pub(super) fn with_listing(mut self, listed: &Frontier) -> Self {
+        (self.end, self.bases) = (Some((listed.timeline, listed.end)), listed.bases);
+        if self.health == Health::NoBase {
+            (self.health, self.problem) = (Health::Ok, None);
+        }
+        self
+    }
+
+    /// Returns whether the health is a failure, or rests on a check that is at most this old.
+    pub fn is_recent(&self, age_ms: u64) -> bool {
+        let is_checked = self.checked_ms.is_some_and(|it| it <= age_ms);
+        is_checked || self.is_failing || self.health == Health::Lagging
+    }
+}
+
 /// A failure that has not been followed by a success yet.
 #[derive(Clone, Debug)]
 pub(super) struct Problem {
     health: Health,
-    text: String,
+    pub text: String,
     pub times: u32,
 }
 
@@ -86,8 +177,14 @@ impl Problem {
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub uploads: bool,
-    /// The result of the last listing or upload. It is `Some(None)` if there is no timeline yet.
-    pub frontier: Option<Option<Frontier>>,
+    /// The result of the last listing or upload.
+    pub frontier: Option<Frontier>,
+    /// The result of the last listing that showed only this member's history.
+    pub listed: Option<Frontier>,
+    /// The monotonic time of the leader's last complete check of the archive.
+    pub checked_ms: Option<u64>,
+    /// What that check has found of other clusters.
+    pub conflict: Option<String>,
     /// The monotonic time up to which every change is archived.
     pub caught_up_ms: u64,
     pub held_bytes: u64,
@@ -98,38 +195,68 @@ pub(super) struct State {
 }
 
 impl State {
-    /// `digest` is that of the member's newest state, and `now_ms` is the monotonic time.
-    pub fn report(&self, digest: Option<u64>, now_ms: u64, interval_ms: u64) -> Report {
-        let frontier = self.frontier.flatten();
+    /// Forgets what only a leader knows. Changes have been waiting since `caught_up_ms`.
+    pub fn change_role(&mut self, uploads: bool, caught_up_ms: u64) {
+        *self = Self {
+            uploads,
+            caught_up_ms,
+            held_bytes: self.held_bytes,
+            gap: self.gap.take(),
+            ..Self::default()
+        };
+    }
+
+    pub fn is_check_allowed(&self, now_ms: u64) -> bool {
+        let is_failing = self.log_problem.as_ref().is_some_and(Problem::is_confirmed);
+        !is_failing
+            && self
+                .checked_ms
+                .is_none_or(|it| now_ms >= it + CHECK_PAUSE_MS)
+    }
+
+    pub fn failure(&self) -> Option<&Problem> {
+        let mut failures = self.log_problem.iter().chain(&self.base_problem);
+        failures.find(|it| it.is_confirmed())
+    }
+
+    /// `digest` is that of the member's newest state. The times are the monotonic one, the
+    /// interval, and the lag that the replicated state shows.
+    pub fn report(&self, digest: Option<u64>, times: (u64, u64, u64)) -> Report {
+        let ((now_ms, interval_ms, recorded_lag_ms), frontier) = (times, self.frontier);
         let is_behind = frontier.is_none_or(|it| Some(it.end.position.digest) != digest);
         let lag_ms = match self.uploads && is_behind {
-            true => now_ms.saturating_sub(self.caught_up_ms),
+            true => now_ms
+                .saturating_sub(self.caught_up_ms)
+                .max(recorded_lag_ms),
             false => 0,
         };
         let bases = frontier.and_then(|it| it.bases);
-        let base_problem = self.base_problem.iter().filter(|_| self.uploads);
-        let mut failures = self.log_problem.iter().chain(base_problem);
-        let failure = failures.find(|it| it.is_confirmed());
-        let (health, problem) = match failure {
-            Some(failure) => (failure.health, Some(failure.text.clone())),
-            None if lag_ms > interval_ms + LATE_MS => {
+        let (health, problem) = match (self.failure(), &self.conflict) {
+            (Some(failure), _) => (failure.health, failure.text.clone()),
+            _ if lag_ms > interval_ms + LATE_MS => {
                 let text = format!("a change has waited {} s for its upload", lag_ms / 1000);
-                (Health::Lagging, Some(text))
+                (Health::Lagging, text)
             }
-            None if self.frontier.is_none() => (Health::Unknown, None),
-            None if bases.is_none() => {
-                let text = "the first base of the timeline is not complete yet";
-                (Health::NoBase, Some(text.to_owned()))
+            _ if self.checked_ms.is_none() => {
+                let text = "the leader has not checked the archive yet. Try again";
+                (Health::Unknown, text.to_owned())
             }
-            None => (Health::Ok, None),
+            (_, Some(conflict)) => (Health::Misconfigured, conflict.clone()),
+            _ if bases.is_none() => {
+                let text = "the timeline has no complete base yet";
+                (Health::NoBase, text.to_owned())
+            }
+            _ => (Health::Ok, String::new()),
         };
         let timeline = frontier.map(|it| it.timeline);
         let gap = self.gap.clone().filter(|(name, _)| Some(*name) == timeline);
         Report {
-            uploads: self.uploads,
+            uploads: true,
             health,
-            problem,
-            is_failing: failure.is_some(),
+            problem: Some(problem).filter(|it| !it.is_empty()),
+            is_failing: self.failure().is_some(),
+            settings: Default::default(),
+            checked_ms: self.checked_ms.map(|it| now_ms.saturating_sub(it)),
             end: frontier.map(|it| (it.timeline, it.end)),
             bases,
             lag_ms,

@@ -2,25 +2,29 @@
 //!
 //! Once per interval, the leader does this:
 //!
-//! 1. If it does not know the archive's end, it lists the bucket.
+//! 1. If it does not know the archive's end, or a check is due, it lists the bucket.
 //! 2. It passes a read barrier and waits until that state is durable. It then has every record that
 //!    any earlier leader can have uploaded before the listing.
-//! 3. It uploads the records after the end. If it does not have them, it starts a new timeline.
+//! 3. It uploads the records after the end. If it cannot, `joining` starts a new timeline.
 //! 4. If a base is due, it starts a second thread for that.
 
 use super::base;
-use super::cut::cut;
-use super::frontier::{Frontier, Survey, Writer, survey};
+use super::cut::{Relation, cut, relation};
+use super::frontier::{Frontier, Writer};
+use super::joining::{Survey, conflict};
 use super::report::Problem;
 use super::{Shared, Signals};
 use crate::archive::Archive;
+use crate::catalog::{Catalog, Timeline};
 use crate::error::Error;
-use crate::names::{Base, Log, Point, TimelineName};
+use crate::names::{Base, Position, TimelineName};
 use quorate_base::env::threads::{spawn, wait_for};
+use quorate_kv::CLOCK_TOLERANCE_MS;
 use quorate_member::Role;
 use quorate_member::config::QUOTA_BYTES_DEFAULT;
-use quorate_raft::{LogIndex, mark};
+use quorate_raft::LogIndex;
 use quorate_storage::revision_log::{LogReader, Place};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,29 +32,34 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 /// How often the thread checks the member's role.
 const POLL: Duration = Duration::from_millis(250);
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest pause after a failure, whatever the interval.
 const RETRY_MS: u64 = 5_000;
 /// The longest pause after a failed base. Each attempt copies up to a segment.
 const BASE_RETRY_MS_MAX: u64 = 300_000;
 
 pub(super) struct Uploader {
-    shared: Arc<Shared>,
+    pub shared: Arc<Shared>,
     /// The member's identity and revision log, kept for the last upload after it has stopped.
     source: Option<(Writer, LogReader)>,
+    /// The timeline in the replicated state, kept for the same reason.
+    named: Option<TimelineName>,
     leads: bool,
     /// Whether a client or a base upload is waiting for the current round.
-    is_hurried: bool,
+    pub is_hurried: bool,
     /// The timeline that the leader continues. `None` makes it list the bucket.
-    frontier: Option<Frontier>,
-    place: Option<Place>,
+    pub frontier: Option<Frontier>,
+    pub place: Option<Place>,
+    /// The ends of branches that have been compared with this member's history.
+    pub proven: BTreeSet<Position>,
     /// An index, and a time by which nothing later had been acknowledged.
-    covered: Option<(u64, u64)>,
+    pub covered: Option<(u64, u64)>,
     base: Option<oneshot::Receiver<Result<Base, Error>>>,
-    /// Monotonic times of the next round, listing and base.
+    /// Monotonic times of the next round, listing and base, and of the next optional base.
     round_ms: u64,
     survey_ms: u64,
-    base_ms: u64,
+    pub base_ms: u64,
+    refresh_ms: u64,
 }
 
 impl Uploader {
@@ -58,15 +67,18 @@ impl Uploader {
         Self {
             shared,
             source: None,
+            named: None,
             leads: false,
             is_hurried: false,
             frontier: None,
             place: None,
+            proven: BTreeSet::new(),
             covered: None,
             base: None,
             round_ms: 0,
             survey_ms: 0,
             base_ms: 0,
+            refresh_ms: 0,
         }
     }
 
@@ -93,6 +105,7 @@ impl Uploader {
         let (cluster, epoch) = (u128::from_be_bytes(uuid), status.epoch);
         let is_trusted = shared.trusted_reader().is_ok();
         self.source = is_trusted.then(|| (Writer { cluster, epoch }, reader.log()));
+        self.named = shared.record().timeline;
         shared
             .hold
             .set_quota((shared.quota)(), reader.sizes().in_use);
@@ -109,38 +122,35 @@ impl Uploader {
             self.change_role(leads, now_ms);
         }
         let has_base = self.collect_base(now_ms);
+        let is_asked = leads && self.shared.handle.take_backup_request();
+        let is_asked = is_asked && self.shared.state.lock().is_check_allowed(now_ms);
+        if has_base || is_asked || signals.is_awaited {
+            self.survey_ms = 0;
+        }
         let is_wanted = match leads {
-            true => now_ms >= self.round_ms || signals.is_hurried || has_base,
-            false => {
-                let holds = self.shared.state.lock().held_bytes > 0;
-                holds && now_ms >= self.round_ms || signals.is_hurried || signals.is_asked
-            }
+            true => now_ms >= self.round_ms || has_base || is_asked,
+            false => now_ms >= self.round_ms && self.shared.state.lock().held_bytes > 0,
         };
-        if !is_wanted {
+        self.is_hurried = signals.is_hurried || signals.is_awaited;
+        if !is_wanted && !self.is_hurried {
             return;
         }
-        self.is_hurried = signals.is_hurried;
         let result = match leads {
-            true => self.lead(now_ms),
-            false if signals.is_hurried => self.assist(),
+            true => self.lead(signals, now_ms),
+            false if self.is_hurried => self.assist(signals, now_ms),
             false => self.follow(),
         };
         let interval_ms = self.shared.settings.interval_ms;
-        let pause_ms = if result.is_ok() {
-            interval_ms
-        } else {
-            interval_ms.min(RETRY_MS)
-        };
-        self.round_ms = now_ms + pause_ms;
-        let Err(error) = result else {
-            return self.note_success();
-        };
-        let mut state = self.shared.state.lock();
-        let problem = Problem::after(state.log_problem.as_ref(), &error);
-        if problem.times.is_power_of_two() {
-            tracing::warn!(%error, attempts = problem.times, "backup failed; will retry");
+        self.round_ms = now_ms
+            + match result {
+                Ok(()) if leads && self.survey_ms == 0 => 0,
+                Ok(()) => interval_ms,
+                Err(_) => interval_ms.min(RETRY_MS),
+            };
+        match result {
+            Ok(()) => self.note_success(),
+            Err(error) => self.note_failure(&error),
         }
-        state.log_problem = Some(problem);
     }
 
     fn note_success(&self) {
@@ -149,15 +159,61 @@ impl Uploader {
         }
     }
 
+    fn note_failure(&mut self, error: &Error) {
+        // The request may have taken effect, and a write-once bucket would reject a repetition.
+        self.survey_ms = 0;
+        let mut state = self.shared.state.lock();
+        let problem = Problem::after(state.log_problem.as_ref(), error);
+        if problem.times.is_power_of_two() {
+            tracing::warn!(%error, attempts = problem.times, "backup failed; will retry");
+        }
+        state.log_problem = Some(problem);
+        drop(state);
+        let lag_ms = self.shared.own_report().lag_ms;
+        if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
+            let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
+            // The next failure tries again.
+            drop(
+                self.shared
+                    .change_record(|it| it.behind_ms = it.behind_ms.or(Some(since_ms))),
+            );
+        }
+    }
+
     fn change_role(&mut self, leads: bool, now_ms: u64) {
-        self.shared.state.lock().uploads = leads;
+        let inherited_ms = self.shared.last_report().map_or(0, |(_, it)| it.lag_ms);
+        self.shared
+            .state
+            .lock()
+            .change_role(leads, now_ms.saturating_sub(inherited_ms));
         if !leads {
             self.hand_over();
         }
         (self.leads, self.frontier, self.round_ms, self.base_ms) = (leads, None, now_ms, now_ms);
-        let mut state = self.shared.state.lock();
-        (state.frontier, state.log_problem, state.base_problem) = (None, None, None);
-        (state.prune_problem, state.caught_up_ms) = (None, now_ms);
+    }
+
+    /// Lists the timeline in the replicated state. A leader of version 0.1.1 names none.
+    fn list_own(
+        &self,
+        archive: &Archive,
+        writer: Writer,
+        known: Option<Frontier>,
+    ) -> Result<Option<Frontier>, Error> {
+        let name = match self.named {
+            Some(name) => Some(name).filter(|it| writer.wrote(*it)),
+            None => archive
+                .timelines()?
+                .into_iter()
+                .rfind(|it| writer.wrote(*it)),
+        };
+        let Some(name) = name else {
+            return Ok(None);
+        };
+        let known = known.filter(|it| it.timeline == name).map(|it| it.end);
+        Ok(Frontier::of(
+            &Timeline::list_end(archive, name, known)?,
+            known,
+        ))
     }
 
     /// Learns how far the leader has come, so that this member holds no more than necessary.
@@ -165,45 +221,81 @@ impl Uploader {
         let Some((writer, log)) = &self.source else {
             return Ok(());
         };
-        let (known, (durable, _)) = (self.shared.state.lock().frontier.flatten(), log.durable());
-        let frontier = survey(&self.shared.open()?, *writer, known.as_ref())?.frontier;
+        let (known, (durable, _)) = (self.shared.state.lock().frontier, log.durable());
+        let frontier = self.list_own(&self.shared.open()?, *writer, known)?;
         // A timeline that does not exist yet will not start before what is durable now.
         let archived = frontier.map_or(durable.applied.index, |it| LogIndex(it.end.position.index));
         self.shared.hold.set_archived(archived);
-        self.shared.state.lock().frontier = Some(frontier);
+        self.shared.state.lock().frontier = frontier;
         Ok(())
     }
 
-    fn lead(&mut self, now_ms: u64) -> Result<(), Error> {
+    fn lead(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
         self.shared.trusted_reader()?;
         let Some((writer, log)) = self.source.clone() else {
             return Ok(());
         };
-        let archive = self.shared.open()?;
-        // The periodic listing finds out if objects were lost, or if the bucket was emptied.
-        let is_unknown = self.frontier.is_none() || now_ms >= self.survey_ms;
-        let listed = is_unknown
-            .then(|| survey(&archive, writer, None))
-            .transpose()?;
-        let is_current = self.pass_barrier(&log)?;
-        if let Some(listed) = listed {
-            if !is_current {
-                return Ok(());
-            }
-            self.join(&archive, &log, writer, listed)?;
-            self.survey_ms = now_ms + self.shared.tuning.survey_ms;
-        } else if !self.upload(&archive, &log)? {
+        let (archive, time) = (self.shared.open()?, self.shared.handle.time());
+        let is_ahead = |it: Frontier| it.end.unix_ms > time.unix_ms + CLOCK_TOLERANCE_MS;
+        let mut is_due = now_ms >= self.survey_ms
+            || self
+                .frontier
+                .is_none_or(|it| time.is_settled && is_ahead(it));
+        // A client waits for a listing that shows its writes, so the upload comes first.
+        let is_healthy = self.shared.state.lock().log_problem.is_none();
+        if !is_due || signals.is_awaited && is_healthy && self.frontier.is_some() {
+            self.pass_barrier(&log)?;
             // Another leader may have uploaded the records that this one lacks.
-            (self.frontier, self.place) = (None, None);
-            return self.lead(now_ms);
+            is_due |= !self.upload(&archive, &log)?;
+            self.is_hurried = false;
+        }
+        if is_due && !self.survey(&archive, &log, writer, now_ms)? {
+            return Ok(());
         }
         self.shared.state.lock().caught_up_ms = now_ms;
-        self.start_base(archive, now_ms)
+        if self.shared.record().behind_ms.is_some() {
+            self.shared.change_record(|it| it.behind_ms = None)?;
+        }
+        self.start_base(archive, self.frontier, signals, now_ms)
+    }
+
+    /// Lists the archive, which shows lost objects and other writers, and uploads what it lacks.
+    /// Returns false if this member could not confirm that it leads.
+    fn survey(
+        &mut self,
+        archive: &Archive,
+        log: &LogReader,
+        writer: Writer,
+        now_ms: u64,
+    ) -> Result<bool, Error> {
+        let named = self.shared.record().timeline;
+        let is_own = |it| Some(it) == named || writer.wrote(it) && Some(it) > named;
+        let catalog = Catalog::read_ends(archive, Some(&is_own))?;
+        self.survey_ms = 0;
+        if !self.pass_barrier(log)? || self.shared.record().timeline != named {
+            return Ok(false);
+        }
+        let survey = Survey {
+            archive,
+            catalog,
+            log,
+            writer,
+        };
+        if let (true, Some(own)) = (self.join(&survey)?, self.frontier) {
+            self.survey_ms = now_ms + self.shared.tuning.survey_ms;
+            let found = conflict(&survey.catalog, own.timeline);
+            let mut state = self.shared.state.lock();
+            if let Some(why) = found.as_ref().filter(|_| state.conflict.is_none()) {
+                tracing::error!(why, "another cluster has written to the backup archive");
+            }
+            (state.conflict, state.checked_ms) = (found, Some(now_ms));
+        }
+        Ok(self.frontier.is_some())
     }
 
     /// Returns whether the log now has everything that was committed before the call.
-    fn pass_barrier(&mut self, log: &LogReader) -> Result<bool, Error> {
-        let unix_ms = self.shared.clock.unix_ms();
+    pub fn pass_barrier(&mut self, log: &LogReader) -> Result<bool, Error> {
+        let unix_ms = self.shared.unix_ms();
         let passed = wait_for(
             &mut pin!(self.shared.handle.read_barrier()),
             BARRIER_TIMEOUT,
@@ -218,101 +310,29 @@ impl Uploader {
         Ok(has_passed)
     }
 
-    /// Continues the listed timeline if this member has the same history, or starts a new one.
-    fn join(
-        &mut self,
-        archive: &Archive,
-        log: &LogReader,
-        writer: Writer,
-        listed: Survey,
-    ) -> Result<(), Error> {
-        let is_encrypted = archive.keys.writing().is_some();
-        let before = std::mem::replace(&mut self.frontier, listed.frontier);
-        if before.map(|it| it.end.position) != listed.frontier.map(|it| it.end.position) {
-            self.place = None;
-        }
-        let gap = match listed.frontier {
-            None => before.map(|it| format!("timeline {} was deleted", it.timeline)),
-            Some(it) if it.timeline.is_encrypted != is_encrypted => None,
-            Some(it) => match self.upload(archive, log) {
-                Ok(true) => return Ok(()),
-                Ok(false) => Some(format!(
-                    "the leader does not have the changes that follow {} in timeline {}",
-                    it.end, it.timeline
-                )),
-                Err(error) => return Err(error),
-            },
-        };
-        (self.frontier, self.place) = (None, None);
-        let (durable, revision) = log.durable();
-        let start = Point {
-            position: durable.into(),
-            revision: revision.max(1),
-            unix_ms: self.covered.map_or(0, |(_, unix_ms)| unix_ms),
-        };
-        let timeline = TimelineName {
-            started_s: (start.unix_ms / 1000).max(listed.last_started_s + 1),
-            cluster: writer.cluster,
-            epoch: writer.epoch,
-            random: self.shared.rng.lock().next_u64() as u32,
-            is_encrypted,
-        };
-        self.begin(archive, Frontier::new(timeline, start), gap)
-    }
-
-    /// Starts a timeline with an empty log, so that other members can find its position.
-    fn begin(
-        &mut self,
-        archive: &Archive,
-        new: Frontier,
-        gap: Option<String>,
-    ) -> Result<(), Error> {
-        let (timeline, to) = (new.timeline, new.end);
-        let first = Log {
-            from: to.position,
-            to,
-            bytes: 0,
-        };
-        let name = first.name(&timeline.to_string());
-        // The call may fail and still take effect, so the gap is reported first.
-        if let Some(why) = gap {
-            let known = self
-                .shared
-                .state
-                .lock()
-                .gap
-                .replace((timeline, why.clone()));
-            if known.is_none_or(|(_, known)| known != why) {
-                mark!("backup: a gap");
-                self.shared.metrics.backup.gaps.inc();
-                tracing::error!(%timeline, why, "the backup has a gap; starting a new timeline");
-            }
-        }
-        archive.put(&name, archive.seal(&name, &[], &self.shared.rng))?;
-        tracing::info!(%timeline, revision = to.revision, "started a backup timeline");
-        self.base_ms = 0;
-        self.publish(new);
-        Ok(())
-    }
-
     /// Uploads what is durable. Without new entries, it uploads an empty log if a heartbeat is due
     /// or a caller waits. Returns false if this member cannot continue the timeline.
-    fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
+    pub fn upload(&mut self, archive: &Archive, log: &LogReader) -> Result<bool, Error> {
+        let tuning = self.shared.tuning;
         let idle_ms = if self.is_hurried {
             1
         } else {
-            self.shared.tuning.heartbeat_ms
+            tuning.heartbeat_ms
         };
         let goal = log.durable().0.applied.index.0;
         while let Some(mut frontier) = self.frontier {
             self.shared.check_running()?;
-            let end = frontier.end;
-            let Some(mut cut) = cut(log, end, self.place, self.shared.tuning.log_bytes)? else {
+            let (end, now_ms) = (frontier.end, self.shared.unix_ms());
+            let cut = cut(log, end, self.place, (tuning.log_bytes, now_ms))?;
+            // Records from after the start of the next timeline would make this one look alive.
+            self.named = self.shared.record().timeline.or(self.named);
+            let is_current = self.named.is_none_or(|it| it == frontier.timeline);
+            let Some(mut cut) = cut.filter(|_| is_current) else {
                 return Ok(false);
             };
             let to = &mut cut.log.to;
             if let Some((_, unix_ms)) = self.covered.filter(|(at, _)| *at <= to.position.index) {
-                to.unix_ms = to.unix_ms.max(unix_ms);
+                to.unix_ms = to.unix_ms.max(unix_ms.min(now_ms));
             }
             if to.position != end.position || to.unix_ms >= end.unix_ms + idle_ms {
                 let name = cut.log.name(&frontier.timeline.to_string());
@@ -332,12 +352,12 @@ impl Uploader {
         Ok(true)
     }
 
-    fn publish(&mut self, frontier: Frontier) {
+    pub fn publish(&mut self, frontier: Frontier) {
         self.frontier = Some(frontier);
         self.shared
             .hold
             .set_archived(LogIndex(frontier.end.position.index));
-        self.shared.state.lock().frontier = Some(Some(frontier));
+        self.shared.state.lock().frontier = Some(frontier);
     }
 
     /// Uploads what this member has applied, when it stops or is no longer the leader. There may be
@@ -350,40 +370,61 @@ impl Uploader {
     }
 
     /// Uploads from a follower on which a client waits, since the leader may take a whole interval.
-    fn assist(&mut self) -> Result<(), Error> {
-        if let Some((_, log)) = self.source.clone() {
-            self.pass_barrier(&log)?;
-        }
+    fn assist(&mut self, signals: Signals, now_ms: u64) -> Result<(), Error> {
+        let Some((writer, log)) = self.source.clone() else {
+            return Ok(());
+        };
+        self.pass_barrier(&log)?;
         let extended = self.extend();
         self.frontier = None;
-        if extended? { Ok(()) } else { self.follow() }
+        extended?;
+        if !signals.is_awaited {
+            return Ok(());
+        }
+        let archive = self.shared.open()?;
+        let listed = self.list_own(&archive, writer, None)?;
+        match listed {
+            Some(it) if relation(&log, it.end.position)? == Relation::Contains => {
+                self.shared.state.lock().listed = listed;
+                self.start_base(archive, listed, signals, now_ms)
+            }
+            _ => Ok(()),
+        }
     }
 
-    /// Continues the newest timeline, and returns whether it could. It needs no quorum, because it
-    /// never starts one.
-    fn extend(&mut self) -> Result<bool, Error> {
+    /// Continues the cluster's timeline if it can. It needs no quorum, because it never starts one.
+    fn extend(&mut self) -> Result<(), Error> {
         let Some((writer, log)) = self.source.clone() else {
-            return Ok(false);
+            return Ok(());
         };
         let archive = self.shared.open()?;
         self.shared.await_durable(&log)?;
         if self.frontier.is_none() {
             let is_encrypted = archive.keys.writing().is_some();
-            let listed = survey(&archive, writer, None)?.frontier;
+            let listed = self.list_own(&archive, writer, None)?;
             self.frontier = listed.filter(|it| it.timeline.is_encrypted == is_encrypted);
             self.place = None;
         }
-        Ok(self.upload(&archive, &log)? && self.frontier.is_some())
+        self.upload(&archive, &log).map(drop)
     }
 
-    fn start_base(&mut self, archive: Archive, now_ms: u64) -> Result<(), Error> {
+    /// A follower uploads only a base that its client has asked for.
+    fn start_base(
+        &mut self,
+        archive: Archive,
+        frontier: Option<Frontier>,
+        signals: Signals,
+        now_ms: u64,
+    ) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let quota_bytes = (shared.quota)().unwrap_or(QUOTA_BYTES_DEFAULT);
-        let key = archive.keys.writing_id();
-        let due = self
-            .frontier
-            .filter(|it| it.needs_base(key, quota_bytes, &shared.tuning));
-        let Some(Frontier { timeline, .. }) = due else {
+        let (key, unix_ms) = (archive.keys.writing_id(), shared.handle.time().unix_ms);
+        let is_due = |it: &Frontier| {
+            let is_outdated = it.is_base_outdated(unix_ms, quota_bytes, &shared.tuning);
+            (self.leads || signals.base_index > 0) && !it.has_base(key, signals.base_index)
+                || self.leads && is_outdated && now_ms >= self.refresh_ms
+        };
+        let Some(Frontier { timeline, .. }) = frontier.filter(is_due) else {
             shared.state.lock().base_problem = None;
             return Ok(());
         };
@@ -393,8 +434,8 @@ impl Uploader {
         let (done, result) = oneshot::channel();
         spawn("backup-base", move || {
             let uploaded = base::upload_base(&shared, &archive, timeline);
-            if uploaded.is_ok() {
-                base::expire(&shared, &archive, timeline);
+            if let Ok(base) = &uploaded {
+                base::expire(&shared, &archive, timeline, base);
             }
             // The uploader may have ended.
             let _ = done.send(uploaded);
@@ -414,8 +455,10 @@ impl Uploader {
         match &result {
             Ok(Base { at, bytes, .. }) => {
                 tracing::info!(revision = at.revision, bytes, "uploaded a backup base");
-                (state.base_problem, self.survey_ms) = (None, now_ms);
+                state.base_problem = None;
+                self.refresh_ms = now_ms + self.shared.tuning.base_pause_ms;
             }
+            Err(Error::Interrupted) => {}
             Err(error) => {
                 tracing::warn!(%error, "failed to upload a backup base; will retry");
                 let problem = Problem::after(state.base_problem.as_ref(), error);

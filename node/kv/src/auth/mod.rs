@@ -10,6 +10,7 @@ mod types;
 
 pub use declared::{Declared, DeclaredUser, merged};
 pub use limits::ROW_BYTES_MAX;
+pub use sessions::SessionTime;
 pub(super) use sessions::Sessions;
 pub use types::*;
 

@@ -7,29 +7,42 @@
 use super::types::{Credentials, Login, TokenDigest};
 use std::collections::BTreeMap;
 
+/// The two clocks of a member at one moment, in milliseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SessionTime {
+    /// The monotonic clock, by which tokens expire.
+    pub monotonic_ms: u64,
+    /// The cluster's time, which tells the age of a login that is applied late.
+    pub unix_ms: u64,
+}
+
 #[derive(Default)]
 pub struct Sessions {
-    /// With when each was used last, ms since 1970.
+    /// Each login with the monotonic time at which it expires.
     logins: BTreeMap<TokenDigest, (Login, u64)>,
     /// How many were left when the expired ones were last removed.
     kept: usize,
 }
 
 impl Sessions {
-    pub fn add(&mut self, login: Login, unix_ms: u64) {
+    /// Adds a login that the leader proposed at `stamp_ms`.
+    pub fn add(&mut self, login: Login, stamp_ms: u64, now: SessionTime) {
         if self.logins.len() > 2 * self.kept {
             self.logins
-                .retain(|_, (login, used_ms)| unix_ms.saturating_sub(*used_ms) < login.ttl_ms);
+                .retain(|_, (_, expiry_ms)| now.monotonic_ms < *expiry_ms);
             self.kept = self.logins.len();
         }
-        self.logins.insert(login.token, (login, unix_ms));
+        let age_ms = now.unix_ms.saturating_sub(stamp_ms);
+        let left_ms = login.ttl_ms.saturating_sub(age_ms);
+        let expiry_ms = now.monotonic_ms.saturating_add(left_ms);
+        self.logins.insert(login.token, (login, expiry_ms));
     }
 
-    /// Whose token this is; using it gives it its whole time again.
-    pub fn renew(&mut self, token: &TokenDigest, unix_ms: u64) -> Option<Credentials> {
-        let (login, used_ms) = self.logins.get_mut(token)?;
-        (unix_ms.saturating_sub(*used_ms) < login.ttl_ms).then(|| {
-            *used_ms = unix_ms;
+    /// Returns a token's credentials, and restarts its TTL.
+    pub fn renew(&mut self, token: &TokenDigest, monotonic_ms: u64) -> Option<Credentials> {
+        let (login, expiry_ms) = self.logins.get_mut(token)?;
+        (monotonic_ms < *expiry_ms).then(|| {
+            *expiry_ms = monotonic_ms.saturating_add(login.ttl_ms);
             login.credentials.clone()
         })
     }
@@ -39,22 +52,40 @@ impl Sessions {
 mod tests {
     use super::*;
 
+    fn login(token: u8) -> Login {
+        Login {
+            token: [token; 32],
+            credentials: Credentials {
+                user: "ada".into(),
+                revision: Some(1),
+            },
+            ttl_ms: 10,
+        }
+    }
+
+    fn clock(monotonic_ms: u64, unix_ms: u64) -> SessionTime {
+        SessionTime {
+            monotonic_ms,
+            unix_ms,
+        }
+    }
+
     #[test]
     fn a_token_lasts_while_it_is_used_and_is_forgotten_afterwards() {
-        let credentials = Credentials {
-            user: "ada".into(),
-            revision: Some(1),
-        };
-        let login = |token| Login {
-            token: [token; 32],
-            credentials: credentials.clone(),
-            ttl_ms: 10,
-        };
         let mut sessions = Sessions::default();
-        sessions.add(login(1), 0);
-        let known = [9, 18, 28, 29].map(|unix_ms| sessions.renew(&[1; 32], unix_ms).is_some());
+        sessions.add(login(1), 0, clock(0, 0));
+        let known = [9, 18, 28, 29].map(|now_ms| sessions.renew(&[1; 32], now_ms).is_some());
         assert_eq!(known, [true, true, false, false]);
-        sessions.add(login(2), 30);
+        sessions.add(login(2), 30, clock(30, 30));
         assert!(sessions.logins.keys().eq([&[2; 32]]));
+    }
+
+    #[test]
+    fn a_future_timestamp_does_not_extend_a_token_and_a_replay_does_not_revive_one() {
+        let mut sessions = Sessions::default();
+        sessions.add(login(1), 900_000, clock(0, 500));
+        sessions.add(login(2), 400, clock(0, 500));
+        assert_eq!(sessions.renew(&[1; 32], 10), None);
+        assert_eq!(sessions.renew(&[2; 32], 0), None);
     }
 }

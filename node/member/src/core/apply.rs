@@ -46,6 +46,7 @@ impl Core {
             return Ok(false);
         }
         let mut answers: Vec<(u64, Applied)> = Vec::new();
+        self.store.set_session_time(self.time.session_time());
         for _ in 0..APPLY_BATCH_MAX {
             if self.store().log().is_over_limit() {
                 break;

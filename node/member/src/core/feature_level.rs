@@ -92,6 +92,15 @@ impl Core {
         self.levels.members.get(&id)
     }
 
+    /// Sends a message that needs protocol 6. An older peer would close the connection.
+    pub(super) fn send_if_understood(&mut self, to: u64, message: PeerMessage) {
+        if self.connected.contains_key(&to)
+            && self.capabilities(to).is_some_and(|it| it.protocol >= 6)
+        {
+            self.send(to, message);
+        }
+    }
+
     pub(super) fn versions(&self) -> Versions {
         Versions {
             feature_level: self.levels.current,

@@ -47,6 +47,7 @@ mod time;
 mod verdict;
 mod views;
 
+use crate::cluster_clock::Reading;
 use crate::config::Comparing;
 use crate::core::announcing::Announcing;
 use crate::core::apply::ApplyState;
@@ -378,8 +379,16 @@ impl Core {
             } => self.forward_refused(from, term, why, counters),
             PeerMessage::Call { call, request } => self.remote_call(from, call, request),
             PeerMessage::CallReply { call, outcome } => self.call_reply(from, call, outcome),
-            PeerMessage::Ping { sent_ns } => self.send(from, PeerMessage::Pong { sent_ns }),
-            PeerMessage::Pong { .. } => {}
+            PeerMessage::Ping { sent_ns } => {
+                self.send(from, PeerMessage::Pong { sent_ns });
+                let unix_ms = self.time.own_ms();
+                self.send_if_understood(from, PeerMessage::Time { sent_ns, unix_ms });
+            }
+            // The driver handles these.
+            PeerMessage::Pong { .. }
+            | PeerMessage::Time { .. }
+            | PeerMessage::BackupReport { .. }
+            | PeerMessage::BackupCheck => {}
             PeerMessage::RaiseFeatureLevel => self.levels.request(),
             PeerMessage::Watched => self.tell_commits_at_once(from, 2 * self.config.election_ms),
             PeerMessage::Leases {
@@ -419,6 +428,21 @@ impl Core {
         }
     }
 
+    /// Sends the leader's report on the backup to every peer.
+    pub fn share_backup_report(&mut self, report: &Arc<[u8]>) {
+        for peer in Vec::from_iter(self.connected.keys().copied()) {
+            let report = Arc::clone(report);
+            self.send_if_understood(peer, PeerMessage::BackupReport { report });
+        }
+    }
+
+    /// Asks the leader to check the backup archive.
+    pub fn ask_for_backup_check(&mut self) {
+        if let Some(leader) = self.raft.leader() {
+            self.send_if_understood(leader.0, PeerMessage::BackupCheck);
+        }
+    }
+
     pub fn not_sent(&mut self, to: u64, message: PeerMessage) {
         self.connected.remove(&to);
         self.take_back(message);
@@ -447,9 +471,9 @@ impl Core {
         due.into_iter().flatten().min()
     }
 
-    /// What the machine takes for the time, ms since 1970.
-    pub fn set_unix_ms(&mut self, unix_ms: u64) {
-        self.time.set_unix_ms(unix_ms);
+    /// Sets the time of day for this turn.
+    pub fn set_reading(&mut self, reading: Reading) {
+        self.time.set_reading(reading, self.store.last_change_ms());
     }
 
     pub fn set_connected(&mut self, connected: BTreeMap<u64, u64>) {

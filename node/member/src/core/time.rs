@@ -1,9 +1,14 @@
 //! The time of the current turn. The driver sets it; the core never reads a clock.
 
+use crate::cluster_clock::Reading;
+use quorate_kv::CLOCK_TOLERANCE_MS;
+use quorate_kv::auth::SessionTime;
+
 #[derive(Default)]
 pub struct Time {
     monotonic_us: u64,
-    unix_ms: u64,
+    reading: Reading,
+    stamp_ms: u64,
 }
 
 impl Time {
@@ -11,8 +16,12 @@ impl Time {
         self.monotonic_us = monotonic_us;
     }
 
-    pub const fn set_unix_ms(&mut self, unix_ms: u64) {
-        self.unix_ms = unix_ms;
+    /// Timestamps decrease only if a settled clock is clearly behind the last one.
+    pub fn set_reading(&mut self, reading: Reading, last_change_ms: u64) {
+        let is_corrected =
+            reading.is_settled && reading.unix_ms + CLOCK_TOLERANCE_MS < last_change_ms;
+        let floor_ms = if is_corrected { 0 } else { last_change_ms };
+        (self.reading, self.stamp_ms) = (reading, reading.unix_ms.max(floor_ms));
     }
 
     /// Monotonic time in microseconds.
@@ -25,8 +34,44 @@ impl Time {
         self.monotonic_us / 1000
     }
 
-    /// Wall-clock time. It is written into proposals, and no decision depends on it.
+    /// The timestamp that is written into proposals. No decision depends on it.
     pub const fn unix_ms(&self) -> u64 {
-        self.unix_ms
+        self.stamp_ms
+    }
+
+    /// The time that peers compare their clocks with.
+    pub const fn own_ms(&self) -> u64 {
+        self.reading.own_ms
+    }
+
+    pub const fn session_time(&self) -> SessionTime {
+        SessionTime {
+            monotonic_ms: self.reading.monotonic_ms,
+            unix_ms: self.reading.unix_ms,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_settled_clock_overrules_a_future_timestamp() {
+        for (is_settled, last_change_ms, expected) in [
+            (true, 5_000, 10_000),
+            (true, 11_000, 11_000),
+            (true, 900_000, 10_000),
+            (false, 900_000, 900_000),
+        ] {
+            let reading = Reading {
+                unix_ms: 10_000,
+                is_settled,
+                ..Reading::default()
+            };
+            let mut time = Time::default();
+            time.set_reading(reading, last_change_ms);
+            assert_eq!(time.unix_ms(), expected);
+        }
     }
 }

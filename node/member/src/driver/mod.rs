@@ -109,6 +109,8 @@ pub struct Driver {
     /// All that this member waits for is measured in it.
     time: OwnTime,
     next_ping_ms: u64,
+    /// Whether the wall clock was ignored in the last turn.
+    is_skewed: bool,
     next_tick_ns: u64,
     tick_ns: u64,
     /// When the member's own thread wakes by itself.
@@ -157,6 +159,7 @@ impl Driver {
             kept: Kept::default(),
             time: OwnTime::new(now_ns, gap_ns_max.max(tick_ns)),
             next_ping_ms: 0,
+            is_skewed: false,
             hints: BTreeMap::new(),
             gone: BTreeSet::new(),
             peers_changed: false,
@@ -236,7 +239,7 @@ impl Driver {
             );
         }
         self.core.set_now_us(now_ns / 1000);
-        self.core.set_unix_ms(self.shared.clock.unix_ms());
+        self.read_time();
         if !batch.is_empty() {
             self.metrics.member.inbox_batch.observe(batch.len() as f64);
         }

@@ -7,6 +7,7 @@ use crate::driver::addresses::check_addresses;
 use crate::driver::{Driver, Ended};
 use crate::peer::PeerMessage;
 use crate::transport::Sent;
+use crate::types::Role;
 use quorate_raft::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -44,6 +45,35 @@ impl Driver {
         let sent_ns = self.shared.clock.monotonic_ns();
         let is_watched = self.shared.is_watched.load(Ordering::Relaxed);
         self.core.ping(sent_ns, is_watched);
+        let mut reports = self.shared.backup_reports.lock();
+        if self.shared.status.load().role == Role::Leader {
+            let reporter = reports.own.clone();
+            drop(reports);
+            if let Some(report) = reporter.and_then(|it| it()) {
+                self.core.share_backup_report(&report);
+            }
+        } else if std::mem::take(&mut reports.is_wanted) {
+            self.core.ask_for_backup_check();
+        }
+    }
+
+    /// Passes the trusted time to the core, and logs when the wall clock leaves or rejoins it.
+    pub(super) fn read_time(&mut self) {
+        let reading = self.shared.read_time();
+        let skew_ms = reading.skew_ms;
+        match (
+            std::mem::replace(&mut self.is_skewed, skew_ms != 0),
+            skew_ms,
+        ) {
+            (false, 0) | (true, 1.. | ..0) => {}
+            (true, 0) => tracing::info!("this machine's clock is trusted again"),
+            (false, _) => tracing::warn!(
+                skew_ms,
+                "this machine's clock has jumped or differs from the other members' clocks. \
+                 Synchronize the clocks with NTP"
+            ),
+        }
+        self.core.set_reading(reading);
     }
 
     pub(super) fn send(&mut self, messages: Vec<(u64, PeerMessage)>) {

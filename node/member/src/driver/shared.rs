@@ -2,12 +2,14 @@
 //!
 //! This module does not know how those threads use it.
 
+use crate::cluster_clock::{ClusterClock, Reading};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
+use quorate_base::env::locks::Mutex;
 use quorate_kv as kv;
 use quorate_storage::revision_log::{Hold, Verified};
 use std::sync::Arc;
@@ -29,6 +31,8 @@ pub struct Shared {
     pub request_bytes_max: usize,
     pub inbox_refused: IntCounter,
     pub clock: Arc<dyn Clock>,
+    pub time: Mutex<ClusterClock>,
+    pub backup_reports: Mutex<BackupReports>,
     pub volume: Volume,
     /// Set if the member backs up continuously.
     pub backup_hold: Option<Arc<Hold>>,
@@ -36,7 +40,31 @@ pub struct Shared {
     pub installed: ArcSwap<Verified>,
 }
 
+/// Returns the encoded state of this member's continuous backup.
+pub type BackupReporter = Arc<dyn Fn() -> Option<Arc<[u8]>> + Send + Sync>;
+
+/// The member passes the leader's report on the backup to its followers, without reading it.
+#[derive(Default)]
+pub struct BackupReports {
+    pub own: Option<BackupReporter>,
+    /// The last report that has arrived, with its sender and the monotonic time.
+    pub heard: Option<(u64, u64, Arc<[u8]>)>,
+    /// A client wants the archive checked. A follower passes this on to the leader.
+    pub is_wanted: bool,
+}
+
 impl Shared {
+    /// Returns the monotonic time.
+    pub fn now_ms(&self) -> u64 {
+        self.clock.monotonic_ns() / 1_000_000
+    }
+
+    /// Returns the time of day that this member trusts.
+    pub fn read_time(&self) -> Reading {
+        let mut time = self.time.lock();
+        time.read(self.clock.unix_ms(), self.now_ms())
+    }
+
     /// Returns the segments that an incoming snapshot can reuse without reading them. There are
     /// none once the member has caught up from the log, or has found damage. Without a reader, as
     /// during a repair, the damage is unknown, so there are none either.

@@ -157,12 +157,24 @@ impl PeerSink {
 impl Sink for PeerSink {
     fn deliver(&self, from: u64, mut messages: Vec<PeerMessage>, bytes: usize) {
         messages.retain_mut(|message| {
-            if let PeerMessage::Pong { sent_ns } = message {
-                self.observe_round_trip(from, *sent_ns);
-                return false;
+            let shared = &self.shared;
+            match message {
+                PeerMessage::Pong { sent_ns } => self.observe_round_trip(from, *sent_ns),
+                PeerMessage::Time { sent_ns, unix_ms } => {
+                    let (sent_ms, now_ms) = (*sent_ns / 1_000_000, shared.now_ms());
+                    shared.time.lock().hear(from, *unix_ms, sent_ms, now_ms);
+                }
+                PeerMessage::BackupReport { report } => {
+                    let heard = (from, shared.now_ms(), Arc::clone(report));
+                    shared.backup_reports.lock().heard = Some(heard);
+                }
+                PeerMessage::BackupCheck => shared.backup_reports.lock().is_wanted = true,
+                _ => {
+                    self.check_forward(from, message);
+                    return true;
+                }
             }
-            self.check_forward(from, message);
-            true
+            false
         });
         if messages.is_empty() {
             return;

@@ -32,11 +32,11 @@ pub fn convert(old: &[u8]) -> Option<Arc<[u8]>> {
 
 pub fn members(old: &[u8]) -> Option<Members> {
     let mut from = Old::open(old)?;
-    let (cluster, cluster_version) = (from.read::<ClusterInfo>()?, from.read()?);
+    let (cluster, backup_record) = (from.read::<ClusterInfo>()?, from.read()?);
     let members = from.list(Old::member)?.into_iter();
     Some(Members {
         cluster,
-        cluster_version,
+        backup_record,
         members: members.map(|member| (member.id, member)).collect(),
         removed: from.read()?,
         ..Members::default()
@@ -80,7 +80,7 @@ impl<'a> Old<'a> {
                 physical: self.read()?,
             }),
             5 => Op::Member(self.member_op()?),
-            6 => Op::ClusterVersion(self.read()?),
+            6 => Op::BackupRecord(self.read()?),
             _ => return None,
         })
     }

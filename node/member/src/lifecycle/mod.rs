@@ -203,7 +203,7 @@ impl Lifecycle {
         let (disk, dir) = (&self.env.disk, &mut self.dir);
         let opened = match origin {
             Origin::Empty => genesis::create_member(disk, dir, &mut seen, new)?,
-            Origin::Restored { bump } => restore::adopt_restored(disk, dir, &mut seen, new, bump)?,
+            Origin::Restored(how) => restore::adopt_restored(disk, dir, &mut seen, new, &how)?,
         };
         // Before a peer can be added to the new list. Requests wait until the member runs.
         self.shared

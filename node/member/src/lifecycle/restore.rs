@@ -7,6 +7,7 @@
 use crate::driver::history::{HISTORY_DIR, RESTORE_DIR};
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::genesis::{NewMember, WAL_DIR, clear, write_identity};
+use crate::types::Handover;
 use quorate_base::env::Disk;
 use quorate_kv::Store;
 use quorate_raft::{
@@ -22,10 +23,10 @@ pub fn adopt_history(
     dir: &mut DataDir,
     store: Store,
     new: &NewMember,
-    bump: u64,
+    how: &Handover,
 ) -> Result<(), LifecycleError> {
     let mut seen = PeersSeen::open(Arc::clone(disk), dir.directory_id(), false)?;
-    adopt(disk, dir, &mut seen, store, new, bump).map(drop)
+    adopt(disk, dir, &mut seen, store, new, how).map(drop)
 }
 
 /// Makes the revision log in [`RESTORE_DIR`] that of `new`. After a failure or a crash the
@@ -35,7 +36,7 @@ pub(super) fn adopt_restored(
     dir: &mut DataDir,
     seen: &mut PeersSeen,
     new: &NewMember,
-    bump: u64,
+    how: &Handover,
 ) -> Result<(Wal, Recovered), LifecycleError> {
     clear(&**disk, WAL_DIR)?;
     clear(&**disk, HISTORY_DIR)?;
@@ -50,7 +51,7 @@ pub(super) fn adopt_restored(
         ..Options::default()
     };
     let (store, _) = Store::open(Arc::clone(disk), HISTORY_DIR, options)?;
-    adopt(disk, dir, seen, store, new, bump)
+    adopt(disk, dir, seen, store, new, how)
 }
 
 fn adopt(
@@ -59,7 +60,7 @@ fn adopt(
     seen: &mut PeersSeen,
     store: Store,
     new: &NewMember,
-    bump: u64,
+    how: &Handover,
 ) -> Result<(Wal, Recovered), LifecycleError> {
     let Some(Payload::Membership {
         membership,
@@ -80,7 +81,7 @@ fn adopt(
         membership_index: index,
     };
     let level = store.feature_level();
-    store.hand_to_new_cluster(&first, context, bump)?;
+    store.hand_to_new_cluster(&first, context, how.bump, &how.backup_record)?;
     let options = WalOptions::new(dir.directory_id(), dir.incarnation());
     let (mut wal, mut recovered) = Wal::open(Arc::clone(disk), WAL_DIR, options)?;
     recovered.hard_state = HardState { term, vote: None };

@@ -71,6 +71,8 @@ impl Running {
             backup_hold: (config.backup.is_some())
                 .then(|| Arc::new(Hold::new(config.hot.quota_backend_bytes))),
             installed: ArcSwap::default(),
+            time: Mutex::default(),
+            backup_reports: Mutex::default(),
         });
         let sink = Arc::new(PeerSink::new(
             Arc::clone(&shared),

@@ -7,6 +7,8 @@ families! {
     pub struct BackupMetrics {
         pub interval: gauge "quorate_backup_interval_seconds"
             "Time between two uploads, or 0 if continuous backup is off.";
+        pub healthy: gauge "quorate_backup_healthy"
+            "1 if the leader reports the health OK, and 0 otherwise.";
         pub lag: gauge "quorate_backup_lag_seconds"
             "Age of the oldest change that is not archived. Reported by the leader.";
         pub revision: gauge "quorate_backup_revision"

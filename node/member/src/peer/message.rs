@@ -230,6 +230,17 @@ pub(crate) enum PeerMessage {
     /// Asks the leader to raise the feature level without waiting for the rollback window. It
     /// needs protocol 5.
     RaiseFeatureLevel,
+    /// Follows a `Pong`, with the responder's time since 1970. It needs protocol 6.
+    Time {
+        sent_ns: u64,
+        unix_ms: u64,
+    },
+    /// The state of continuous backup, which the leader sends with each ping. It needs protocol 6.
+    BackupReport {
+        report: Arc<[u8]>,
+    },
+    /// Asks the leader to check the backup archive. It needs protocol 6.
+    BackupCheck,
 }
 
 impl PeerMessage {
@@ -240,7 +251,10 @@ impl PeerMessage {
             Self::Forward { .. }
             | Self::Call { .. }
             | Self::Leases { .. }
-            | Self::RaiseFeatureLevel => true,
+            | Self::RaiseFeatureLevel
+            | Self::Time { .. }
+            | Self::BackupReport { .. }
+            | Self::BackupCheck => true,
             Self::Raft(_)
             | Self::ForwardRefused { .. }
             | Self::CallReply { .. }

@@ -9,6 +9,7 @@ use crate::driver::volume::Volume;
 use crate::handle::Handle;
 use crate::types::{MemberStatus, MembershipView, Phase, Role};
 use arc_swap::{ArcSwap, ArcSwapOption};
+use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
 use quorate_base::env::sim::SimDisk;
 use quorate_base::env::{Clock, Disk};
@@ -102,6 +103,8 @@ impl Solo {
                 applied: Notify::new(),
                 backup_hold: None,
                 installed: ArcSwap::default(),
+                time: Mutex::default(),
+                backup_reports: Mutex::default(),
                 is_watched: false.into(),
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),

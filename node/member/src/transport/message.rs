@@ -9,7 +9,7 @@ use crate::peer::{
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 to 22 are in [`PeerMessage`]'s,
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 25 are in [`PeerMessage`]'s,
 /// 11 to 15 in those of `SnapshotMessage`.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
@@ -33,6 +33,9 @@ codec! {
         20 = Compared { is_equal },
         21 = Watched,
         22 = RaiseFeatureLevel,
+        23 = Time { sent_ns, unix_ms },
+        24 = BackupReport { report },
+        25 = BackupCheck,
     }
 
     enum ForwardRefusal {

@@ -18,8 +18,8 @@ pub async fn answer(call: Call<'_>, rpc: Rpc, message: Bytes) -> Result<Bytes, S
     match rpc {
         Rpc::BackupKeep => keep(call, message).await,
         Rpc::BackupWait => {
-            let _: pb::WaitRequest = decode(message)?;
-            encode(&state(call.await_backup().await?))
+            let request: pb::WaitRequest = decode(message)?;
+            encode(&state(call.await_backup(request.new_base).await?))
         }
         _ => {
             let _: pb::StatusRequest = decode(message)?;
@@ -69,6 +69,7 @@ pub fn state((url, report): (String, Report)) -> pb::State {
     pb::State {
         url,
         uploads: report.uploads,
+        from_leader: true,
         health: health.into(),
         problem: report.problem.unwrap_or_default(),
         timeline: report
@@ -122,6 +123,7 @@ pub fn restore_request(asked: admin::RestoreRequest) -> Result<Request, String> 
         wanted: Selector {
             target,
             timeline: given(asked.timeline),
+            now_ms: None,
         },
         allows_empty: asked.allow_empty,
         follows: asked.follow,

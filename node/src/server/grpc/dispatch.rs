@@ -276,8 +276,9 @@ async fn provenance(
                 0 => Moment::At(request.unix_ms),
                 ago_ms => Moment::Ago(ago_ms),
             };
-            let revision = call.revision_at(moment.unix_ms(service.unix_ms())).await?.0;
-            encode(&history::RevisionAtResponse { revision })
+            let unix_ms = moment.unix_ms(service.unix_ms());
+            let revision = call.revision_at(unix_ms).await?.0;
+            encode(&history::RevisionAtResponse { revision, unix_ms })
         }
         Rpc::Changes => {
             let request: history::ChangesRequest = decode(message)?;

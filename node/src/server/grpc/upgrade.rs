@@ -7,7 +7,11 @@ use quorate_api::upgrade::v1 as pb;
 
 pub async fn versions(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
     let _: pb::VersionsRequest = decode(message)?;
-    encode(&response(&call.status().await?.member))
+    let standing = call.status().await?;
+    encode(&pb::VersionsResponse {
+        clock_warning: standing.clock_warning().unwrap_or_default(),
+        ..response(&standing.member)
+    })
 }
 
 pub async fn raise_feature_level(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
@@ -35,5 +39,6 @@ fn response(own: &MemberStatus) -> pb::VersionsResponse {
         rises_in_seconds: versions.rises_in_s,
         members: members.collect(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..pb::VersionsResponse::default()
     }
 }

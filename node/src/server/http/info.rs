@@ -70,6 +70,9 @@ struct StatusJson<'a> {
     disk_free_bytes: u64,
     /// Why it does not serve as it should, with alarms.
     errors: Vec<String>,
+    /// How far the machine's clock is ahead of the time that the member uses.
+    clock_skew_ms: i64,
+    clock_warning: Option<String>,
     inflight_requests: usize,
     members: Vec<MemberJson<'a>>,
 }
@@ -128,6 +131,8 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
         disk_bytes: standing.disk.total_bytes,
         disk_free_bytes: standing.disk.free_bytes,
         errors: standing.errors(),
+        clock_skew_ms: standing.clock_skew_ms,
+        clock_warning: standing.clock_warning(),
         inflight_requests: standing.inflight_requests,
         members: member
             .members

@@ -89,7 +89,7 @@ impl fmt::Display for Location {
 pub enum MetaKind {
     /// Members: names, addresses, tombstones.
     Membership = 1,
-    /// Cluster-wide values: version, UUID.
+    /// Cluster-wide values, such as the time of the last change of a user or role.
     Cluster = 2,
     /// Granted leases, with one row per lease ID.
     Lease = 3,

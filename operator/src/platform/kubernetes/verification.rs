@@ -48,7 +48,8 @@ impl Kubernetes {
             restarted_at: None,
             exists: true,
         };
-        let rendered = match objects::verification(&inputs) {
+        let timeline = backup.and_then(|it| it.timeline.as_deref());
+        let rendered = match objects::verification(&inputs, timeline) {
             Ok(rendered) => rendered,
             Err(why) => return Seen::Unknown(why),
         };

@@ -174,7 +174,7 @@ async fn member_of_an_unschedulable_pod_is_never_promoted() {
 #[tokio::test]
 async fn spec_changed_at_any_moment_converges_to_the_last_one() {
     for (from, other) in [(1, 3), (3, 2)] {
-        for passes in (1..20).step_by(2) {
+        for passes in (1..20).step_by(quorate_support::effort::choose(6, 2)) {
             let around = grown(from).await;
             let mut operator = Operator::new(&around);
             edit(&around, &replicas(other));

@@ -142,15 +142,21 @@ async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
         assert_eq!(clients(&around), None);
     };
     let counts = || (around.api.store().writes, around.group().calls);
-    let before = counts();
+    let (before, stride) = (counts(), quorate_support::effort::choose(5, 1));
     live().await;
     let (writes, calls) = (counts().0 - before.0, counts().1 - before.1);
-    for (offset, fault) in (0..writes).flat_map(|at| FAULTS.map(|it| (at, it))) {
+    for (offset, fault) in (0..writes)
+        .flat_map(|at| FAULTS.map(|it| (at, it)))
+        .step_by(stride)
+    {
         let at = counts().0 + offset;
         around.api.store().fault = Some((at, fault));
         live().await;
     }
-    for (offset, fault) in (0..calls).flat_map(|at| CALL_FAULTS.map(|it| (at, it))) {
+    for (offset, fault) in (0..calls)
+        .flat_map(|at| CALL_FAULTS.map(|it| (at, it)))
+        .step_by(stride)
+    {
         let at = counts().1 + offset;
         around.group().call_fault = Some((at, fault));
         live().await;

@@ -201,7 +201,7 @@ async fn h65_refused_object_blocks_neither_repair_nor_scaling() {
     );
     edit(&around, &replicas(5));
     lose(&around, &[1]);
-    for _ in 0..400 {
+    for _ in 0..quorate_support::effort::choose(150, 400) {
         operator.try_pass().await;
     }
     assert_eq!(around.group().voters().len(), 5);

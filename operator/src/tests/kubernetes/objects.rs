@@ -42,7 +42,9 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
     };
     let mut text = String::new();
     let verifies = cluster.spec.verify_schedule().is_some();
-    let verification = verification(&inputs).expect("rendered").into_iter();
+    let verification = verification(&inputs, Some("20270115T080000Z"))
+        .expect("rendered")
+        .into_iter();
     let objects = render(&inputs).expect("rendered").into_iter();
     for object in objects.chain(verification.filter(|_| verifies)) {
         let _ = writeln!(text, "# {}", object.id);

@@ -369,7 +369,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   annotations:
-    quorate.dev/rendered: fa100f0c7947e6e3
+    quorate.dev/rendered: 5d3cee1f4e3018f2
   labels:
     app.kubernetes.io/component: node
     app.kubernetes.io/instance: orders
@@ -422,6 +422,7 @@ spec:
             - --backup-ca-file=/etc/quorate/backup/ca/ca.crt
             - --backup-key-file=/etc/quorate/backup/encryption/keys
             - --backup-ambient-credentials
+            - --timeline=20270115T080000Z
             env:
             - name: POD_NAME
               valueFrom:

@@ -101,7 +101,7 @@ impl Node {
             url,
             wanted: Selector {
                 target,
-                timeline: None,
+                ..Selector::default()
             },
             allows_empty: true,
             follows,

@@ -220,6 +220,8 @@ pub fn running<T>(
         applied: Notify::new(),
         backup_hold: None,
         installed: ArcSwap::default(),
+        time: Mutex::default(),
+        backup_reports: Mutex::default(),
         is_watched: false.into(),
         feature_level: 1.into(),
         next_request: AtomicU64::new(1),

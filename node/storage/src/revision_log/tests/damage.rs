@@ -82,9 +82,9 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
     let mark = machine.applied;
     let expected = (machine.index.plain(), mark);
     drop(machine);
-    let (mut found, mut harmless) = (0, 0);
+    let (mut found, mut harmless, stride) = (0, 0, quorate_support::effort::choose(5, 1));
     for path in files(&disk) {
-        for offset in 0..disk.bytes(&path).len() {
+        for offset in (0..disk.bytes(&path).len()).step_by(stride) {
             let damaged = disk.fork(0);
             damaged.flip(&path, offset, (offset % 8) as u8);
             let what = format!("bit flipped in {path} at {offset}");
@@ -103,7 +103,7 @@ fn f10_n08_a_flipped_bit_anywhere_is_found_or_harmless() {
             }
         }
     }
-    assert!(found > 1000, "{found} found, {harmless} harmless");
+    assert!(found * stride > 1000, "{found} found, {harmless} harmless");
 }
 
 #[test]

@@ -20,7 +20,8 @@ use crate::platform::backup::access_flags;
 const DEADLINE_S: i64 = 12 * 3_600;
 
 /// Returns the objects in the order in which they are applied, or their absence.
-pub fn render(inputs: &Inputs) -> Result<[Object; 2], String> {
+/// `timeline` is the cluster's own, so that another cluster's is never verified in its place.
+pub fn render(inputs: &Inputs, timeline: Option<&str>) -> Result<[Object; 2], String> {
     let (name, spec) = (inputs.names.verify(), inputs.spec);
     let Some((archive, schedule)) = spec.archive().zip(spec.verify_schedule()) else {
         return Ok([
@@ -32,7 +33,8 @@ pub fn render(inputs: &Inputs) -> Result<[Object; 2], String> {
         true => present(&network_policy(inputs, archive), name.clone())?,
         false => absent::<NetworkPolicy>(name.clone()),
     };
-    Ok([policy, present(&cron_job(inputs, archive, schedule), name)?])
+    let cron_job = cron_job(inputs, pod_spec(inputs, archive, timeline), schedule);
+    Ok([policy, present(&cron_job, name)?])
 }
 
 fn network_policy(inputs: &Inputs, archive: Archive) -> NetworkPolicy {
@@ -49,7 +51,7 @@ fn network_policy(inputs: &Inputs, archive: Archive) -> NetworkPolicy {
     }
 }
 
-fn cron_job(inputs: &Inputs, archive: Archive, schedule: &str) -> CronJob {
+fn cron_job(inputs: &Inputs, pod: PodSpec, schedule: &str) -> CronJob {
     let (names, spec) = (inputs.names, inputs.spec);
     let mut labels = spec.pod_metadata.labels.clone();
     labels.extend(names.labels());
@@ -60,7 +62,7 @@ fn cron_job(inputs: &Inputs, archive: Archive, schedule: &str) -> CronJob {
             annotations: Some(spec.pod_metadata.annotations.clone()),
             ..ObjectMeta::default()
         }),
-        spec: Some(pod_spec(inputs, archive)),
+        spec: Some(pod),
     };
     let job = JobTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -90,14 +92,16 @@ fn cron_job(inputs: &Inputs, archive: Archive, schedule: &str) -> CronJob {
     }
 }
 
-fn pod_spec(inputs: &Inputs, archive: Archive) -> PodSpec {
+fn pod_spec(inputs: &Inputs, archive: Archive, timeline: Option<&str>) -> PodSpec {
     let spec = inputs.spec;
     let scratch = Volume {
         name: format!("{BACKUP_VOLUMES}tmp"),
         empty_dir: Some(EmptyDirVolumeSource::default()),
         ..Volume::default()
     };
-    let container = container(inputs, archive, &scratch.name);
+    let mut container = container(inputs, archive, &scratch.name);
+    let chosen = timeline.map(|it| format!("--timeline={it}"));
+    container.args.get_or_insert_default().extend(chosen);
     let extra = spec
         .extra_volumes
         .iter()

@@ -1,8 +1,11 @@
 //! Tests of the format and of the pure decisions. The simulator and the tests of the `quorate`
 //! binary cover uploads and restores.
 
+mod lineage;
+
 use crate::catalog::{self, Catalog, Timeline};
 use crate::envelope::{self, Rejected};
+use crate::lineage::{Kind, Origin};
 use crate::names::{Base, Log, Point, Position, TimelineName};
 use crate::store::{Access, Location};
 use crate::{Archive, Keys, Selector, Target, check_kept_name, plan, prune};
@@ -55,16 +58,29 @@ fn name(started_s: u64, cluster: u128) -> TimelineName {
     }
 }
 
-fn timeline(name: TimelineName, bases: &[u64], logs: &[(u64, u64)], written_ms: u64) -> Timeline {
-    let folder = name.to_string();
-    let bases = bases.iter().map(|it| base(*it).name(&folder));
-    let names = bases.chain(logs.iter().map(|(from, to)| log(*from, *to).name(&folder)));
-    let object = |(number, name)| Object {
+fn object(name: String) -> Object {
+    Object {
         name,
         bytes: 1,
-        modified_ms: written_ms + number,
-    };
-    Timeline::of(name, &Vec::from_iter((0..).zip(names).map(object)))
+        modified_ms: 0,
+    }
+}
+
+/// Returns a timeline without a lineage, as version 0.1.1 writes it.
+fn timeline(name: TimelineName, bases: &[u64], logs: &[(u64, u64)]) -> Timeline {
+    let folder = name.to_string();
+    let bases = bases
+        .iter()
+        .flat_map(|it| [base(*it).name(&folder), base(*it).part(&folder, 0)]);
+    let names = bases.chain(logs.iter().map(|(from, to)| log(*from, *to).name(&folder)));
+    Timeline::of(name, &Vec::from_iter(names.map(object)))
+}
+
+fn catalog(timelines: &[Timeline]) -> Catalog {
+    Catalog {
+        timelines: timelines.to_vec(),
+        ..Catalog::default()
+    }
 }
 
 fn directory(dir: &tempfile::TempDir) -> Archive {
@@ -77,12 +93,15 @@ fn directory(dir: &tempfile::TempDir) -> Archive {
 
 /// Returns the index of the base and the ends of the logs that a restore reads, or the error.
 fn planned(timelines: &[Timeline], target: Target) -> String {
-    let catalog = Catalog {
-        timelines: timelines.to_vec(),
-        ..Catalog::default()
+    let wanted = Selector {
+        target,
+        ..Selector::default()
     };
-    let (archive, timeline) = (directory(&tempfile::tempdir().unwrap()), None);
-    match plan::plan(&archive, &catalog, &Selector { target, timeline }) {
+    match plan::plan(
+        &directory(&tempfile::tempdir().unwrap()),
+        &catalog(timelines),
+        &wanted,
+    ) {
         Ok(plan) => {
             let ends = Vec::from_iter(plan.logs.iter().map(|it| it.to.revision));
             format!("{} {ends:?}", plan.base.at.revision)
@@ -166,6 +185,12 @@ fn a_key_file_is_read_however_it_was_saved() {
     for file in [text.as_bytes(), &utf16] {
         assert_eq!(Keys::parse(file).unwrap().ids(), keys(&[1, 0xab]).ids());
     }
+    let expected = Keys::parse("fb".repeat(32).as_bytes()).unwrap().ids();
+    let url_safe = format!("{}-_s", "-_v7".repeat(10));
+    let wrapped = format!("{}\nfbfb\n", "fb".repeat(30));
+    for file in [url_safe.as_bytes(), wrapped.as_bytes(), &[0xfb; 32]] {
+        assert_eq!(Keys::parse(file).unwrap().ids(), expected);
+    }
     let why = Keys::parse(b"\nsecret").err().unwrap();
     assert!(why.contains("line 2") && !why.contains("secret"), "{why}");
     assert!(Keys::parse(b"# nothing").is_err());
@@ -177,7 +202,6 @@ fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
         name(1, 1),
         &[],
         &[(1, 3), (3, 5), (3, 4), (4, 7), (5, 6), (8, 9)],
-        0,
     );
     let route = |start| catalog::route(point(start).position, &timeline.logs);
     assert_eq!(route(2), [log(1, 3), log(3, 4), log(4, 7)]);
@@ -186,7 +210,7 @@ fn a_route_skips_side_branches_and_enters_a_log_in_the_middle() {
 
 #[test]
 fn a_restore_starts_at_the_newest_base_and_reads_only_the_logs_that_it_needs() {
-    let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)], 0)];
+    let all = [timeline(name(1, 1), &[2, 6], &[(1, 4), (4, 7), (7, 9)])];
     assert_eq!(planned(&all, Target::End), "6 [7, 9]");
     assert_eq!(planned(&all, Target::Revision(2)), "2 []");
     assert_eq!(planned(&all, Target::Revision(5)), "2 [4, 7]");
@@ -197,45 +221,60 @@ fn a_restore_starts_at_the_newest_base_and_reads_only_the_logs_that_it_needs() {
 
 #[test]
 fn a_restore_never_guesses() {
-    let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)], 0)];
+    let holed = [timeline(name(1, 1), &[1], &[(1, 3), (5, 7)])];
     assert!(planned(&holed, Target::End).contains("breaks off at"));
-    let first = timeline(name(1, 1), &[1], &[(1, 5)], 0);
-    let after_gap = [
-        first.clone(),
-        timeline(name(2, 1), &[8], &[(8, 9)], HOUR_MS),
-    ];
+    let first = timeline(name(1, 1), &[1], &[(1, 5)]);
+    let after_gap = [first.clone(), timeline(name(2, 1), &[8], &[(8, 9)])];
     assert_eq!(planned(&after_gap, Target::End), "8 [9]");
     assert!(planned(&after_gap, Target::Revision(6)).contains("is in a gap"));
-    let created_again = [
-        first.clone(),
-        timeline(name(2, 1), &[1], &[(1, 3)], HOUR_MS),
-    ];
-    assert!(planned(&created_again, Target::End).contains("has a higher revision"));
+    let created_again = [first.clone(), timeline(name(2, 1), &[1], &[(1, 3)])];
+    assert!(planned(&created_again, Target::End).contains("competing histories"));
     assert!(planned(&created_again, Target::Revision(2)).contains("is in both"));
     assert_eq!(planned(&created_again, Target::Revision(4)), "1 [5]");
-    let cloned = [first, timeline(name(2, 2), &[1], &[(1, 6), (6, 7)], 0)];
-    assert!(planned(&cloned, Target::End).contains("at the same time"));
+    let cloned = [first, timeline(name(2, 2), &[1], &[(1, 6), (6, 7)])];
+    assert!(planned(&cloned, Target::End).contains("competing histories"));
 }
 
 #[test]
-fn retention_keeps_the_base_before_the_window_and_whatever_is_not_its_own() {
+fn retention_deletes_only_its_own_history_and_only_what_both_clocks_call_old() {
     let dir = tempfile::tempdir().unwrap();
     let archive = directory(&dir);
-    let [old, own, foreign] = [name(1, 1), name(2, 1), name(1, 2)].map(|it| it.to_string());
+    let names = [name(1, 1), name(2, 1), name(3, 1)];
+    let [unrelated, old, own] = names.map(|it| it.to_string());
+    let at = |index, hour| {
+        let mut base = base(index);
+        base.at.unix_ms = hour * HOUR_MS;
+        base
+    };
+    let origin = Origin {
+        kind: Kind::Continued,
+        parent: Some(names[1]),
+        revision: 1,
+        unix_ms: 2 * HOUR_MS,
+    };
+    let claim = catalog(&[]).claim(&timeline(names[1], &[1], &[(1, 1)]));
     // Each object with the hour in which it was written, and whether it stays.
     let objects = [
+        (base(1).name(&unrelated), 1, true),
         (base(1).name(&old), 1, false),
-        (base(1).name(&foreign), 1, true),
         (base(1).name("kept/first"), 1, true),
-        (base(2).name(&own), 2, false),
+        (origin.name(&own), 2, true),
+        (claim.name(&own), 2, true),
+        (at(2, 2).name(&own), 2, false),
         (base(2).part(&own, 0), 2, false),
         (log(2, 3).name(&own), 3, false),
         (base(4).part(&own, 0), 4, false),
-        (base(5).name(&own), 50, true),
+        (at(5, 50).name(&own), 50, true),
         (base(5).part(&own, 0), 50, true),
         (log(3, 6).name(&own), 51, true),
-        (base(7).part(&own, 0), 99, true),
-        (base(8).name(&own), 100, true),
+        // This base lacks its parts, the next is old only by the bucket, and the next by its name.
+        (at(6, 60).name(&own), 60, true),
+        (at(7, 95).name(&own), 70, true),
+        (base(7).part(&own, 0), 70, true),
+        (at(8, 80).name(&own), 900, true),
+        (base(8).part(&own, 0), 900, true),
+        (base(9).part(&own, 0), 99, true),
+        (at(10, 100).name(&own), 100, true),
     ];
     let path = |name: &str| dir.path().join("a").join(name);
     for (name, hour, _) in &objects {
@@ -244,9 +283,10 @@ fn retention_keeps_the_base_before_the_window_and_whatever_is_not_its_own() {
         file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS))
             .unwrap();
     }
-    let deleted = prune::expire(&archive, name(2, 1), 10 * HOUR_MS, &mut |_, _| Ok(()));
-    assert_eq!(deleted.unwrap(), 5);
+    let current = (names[2], &at(10, 100));
+    let deleted = prune::expire(&archive, current, 10 * HOUR_MS, &mut |_, _| Ok(()));
     for (name, _, stays) in objects {
         assert_eq!(path(&name).exists(), stays, "{name}");
     }
+    assert_eq!(deleted.unwrap(), 5);
 }

@@ -1,0 +1,325 @@
+//! How timelines descend from each other, and which of them is the cluster's current one.
+//!
+//! ```text
+//! TIMELINE/lineage/origin-KIND-REVISION-TIME[-PARENT]
+//! TIMELINE/lineage/replaces-RANK-INDEX-TIME-OTHER
+//! ```
+//!
+//! A timeline states its [`Origin`] once. It also states, with a [`Claim`], that an earlier
+//! timeline has ended. Any later log in that timeline voids the claim, because its cluster still
+//! runs. Every decision here is a pure function of object names.
+
+use crate::catalog::{Catalog, Timeline};
+use crate::error::Error;
+use crate::names::{Point, TimelineName, fields};
+use quorate_kv::CLOCK_TOLERANCE_MS;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// A cluster that runs writes at least twice in this time.
+pub const ALIVE_MS: u64 = 600_000;
+pub(crate) const CHOOSE: &str = "Choose the timeline to restore, with --timeline or the field `timeline`. `quorate backup list` \
+     describes them";
+/// A message names at most this many timelines.
+const NAMED_MAX: usize = 4;
+
+/// Why a timeline was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The cluster had no earlier timeline.
+    Created,
+    /// The cluster has all data of the parent, but cannot append to it.
+    Continued,
+    /// Likewise, because the parent's times are ahead of a corrected clock.
+    Retimed,
+    /// The cluster was restored from the parent.
+    Restored,
+    /// The parent has writes that the cluster lacks.
+    Diverged,
+}
+
+const KINDS: [(Kind, &str); 5] = [
+    (Kind::Created, "created"),
+    (Kind::Continued, "continued"),
+    (Kind::Retimed, "retimed"),
+    (Kind::Restored, "restored"),
+    (Kind::Diverged, "diverged"),
+];
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let found = KINDS.iter().find(|(kind, _)| kind == self);
+        f.write_str(found.expect("every kind is listed").1)
+    }
+}
+
+/// Where a timeline comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// Why it was started.
+    pub kind: Kind,
+    /// The timeline that it branches from.
+    pub parent: Option<TimelineName>,
+    /// The last revision that both are known to have in common.
+    pub revision: u64,
+    /// When it was started.
+    pub unix_ms: u64,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{:013}", self.kind, self.revision, self.unix_ms)?;
+        self.parent.iter().try_for_each(|it| write!(f, "-{it}"))
+    }
+}
+
+impl Origin {
+    pub(crate) fn name(&self, folder: &str) -> String {
+        format!("{folder}/lineage/origin-{self}")
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut fields = text.splitn(4, '-');
+        let kind = fields.next()?;
+        let origin = Self {
+            kind: KINDS.iter().find(|(_, name)| *name == kind)?.0,
+            revision: fields.next()?.parse().ok()?,
+            unix_ms: fields.next()?.parse().ok()?,
+            parent: fields.next().and_then(TimelineName::parse),
+        };
+        (origin.to_string() == text).then_some(origin)
+    }
+
+    /// Returns the parent, if the timeline has all of its data.
+    pub(crate) fn continued(&self) -> Option<TimelineName> {
+        let is_complete = matches!(self.kind, Kind::Continued | Kind::Retimed);
+        self.parent.filter(|_| is_complete)
+    }
+}
+
+/// The statement of one timeline that another has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The timeline that has ended.
+    pub other: TimelineName,
+    /// If two timelines claim each other, the higher rank decides.
+    pub rank: u64,
+    /// The other timeline has no log after this index.
+    pub index: u64,
+    /// It has no log after this time.
+    pub unix_ms: u64,
+}
+
+impl Claim {
+    pub(crate) fn name(&self, folder: &str) -> String {
+        let (rank, index, unix_ms) = (self.rank, self.index, self.unix_ms);
+        format!(
+            "{folder}/lineage/replaces-{rank}-{index:016x}-{unix_ms:013}-{}",
+            self.other
+        )
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let [rank, index, unix_ms, other] = fields(text)?;
+        Some(Self {
+            other: TimelineName::parse(other)?,
+            rank: rank.parse().ok()?,
+            index: u64::from_str_radix(index, 16).ok()?,
+            unix_ms: unix_ms.parse().ok()?,
+        })
+    }
+}
+
+impl Timeline {
+    /// Returns the highest rank of this timeline's claims on `other` that still hold.
+    fn claim_on(&self, other: &Self) -> Option<u64> {
+        let (index, unix_ms) = other.extent();
+        let holds =
+            |it: &&Claim| it.other == other.name && index <= it.index && unix_ms <= it.unix_ms;
+        let ranks = self.claims.iter().filter(holds).map(|it| it.rank);
+        ranks.max().or(self.seems_to_follow(other).then_some(0))
+    }
+
+    /// Version 0.1.1 records no origin. Its timeline follows one that had ended when it started,
+    /// unless its revision is lower, as in a cluster that was created again.
+    fn seems_to_follow(&self, other: &Self) -> bool {
+        let first = self.bases.first().map(|it| it.at);
+        let first = first.or(self.logs.first().map(|it| it.to));
+        first.is_some_and(|first| {
+            let had_ended = self.name.has_same_writer(&other.name)
+                || other.extent().1 <= first.unix_ms + CLOCK_TOLERANCE_MS;
+            self.origin.is_none()
+                && self.name > other.name
+                && had_ended
+                && first.revision >= other.highest_revision()
+        })
+    }
+}
+
+impl Catalog {
+    /// Returns whether a later cluster, or an administrator, has put another timeline in its place.
+    pub fn is_replaced(&self, timeline: &Timeline) -> bool {
+        let replaces = |other: &Timeline| other.claim_on(timeline) > timeline.claim_on(other);
+        self.timelines.iter().any(replaces)
+    }
+
+    /// Returns the timelines that are not replaced. Two or more of them compete.
+    pub fn current(&self) -> Vec<&Timeline> {
+        Vec::from_iter(self.timelines.iter().filter(|it| !self.is_replaced(it)))
+    }
+
+    /// Returns the one current timeline, or lists those that compete.
+    pub(crate) fn head(&self) -> Result<&Timeline, Error> {
+        match self.current()[..] {
+            [only] => Ok(only),
+            [] => Err(self.competing(&Vec::from_iter(&self.timelines))),
+            ref several => Err(self.competing(several)),
+        }
+    }
+
+    fn competing(&self, timelines: &[&Timeline]) -> Error {
+        Error::Target(format!(
+            "the archive has competing histories: {}. {CHOOSE}",
+            self.describe(timelines)
+        ))
+    }
+
+    /// Names the latest few of these timelines, each with its origin.
+    pub(crate) fn describe(&self, timelines: &[&Timeline]) -> String {
+        let named = &timelines[timelines.len().saturating_sub(NAMED_MAX)..];
+        let one = |it: &&Timeline| {
+            let name = self.short_name(it.name);
+            let (origin, revision) = (self.describe_origin(it), it.highest_revision());
+            format!("timeline {name} ({origin}, up to revision {revision})")
+        };
+        Vec::from_iter(named.iter().map(one)).join(" and ")
+    }
+
+    /// Returns a few words on where a timeline comes from.
+    pub fn describe_origin(&self, timeline: &Timeline) -> String {
+        match timeline.origin.map(|it| (it, it.parent)) {
+            None => "origin unknown".to_owned(),
+            Some((_, None)) => "created".to_owned(),
+            Some((Origin { kind, revision, .. }, Some(parent))) => {
+                let parent = self.short_name(parent);
+                format!("{kind} from {parent} at revision {revision}")
+            }
+        }
+    }
+
+    /// Returns `from` and the timelines that have all of its data.
+    pub(crate) fn continuations(&self, from: TimelineName) -> BTreeSet<TimelineName> {
+        let mut line = BTreeSet::from([from]);
+        for timeline in &self.timelines {
+            let seems_to_continue = |it: &Timeline| {
+                it.name.cluster == timeline.name.cluster && timeline.seems_to_follow(it)
+            };
+            let continues = |name: &TimelineName| match timeline.origin {
+                Some(origin) => origin.continued() == Some(*name),
+                None => self.get(*name).is_some_and(seems_to_continue),
+            };
+            if line.iter().any(continues) {
+                line.insert(timeline.name);
+            }
+        }
+        line
+    }
+
+    /// Returns the timeline in which the cluster that wrote `from` goes on. That is `from` itself
+    /// while it is current, and also if several of its continuations are.
+    pub(crate) fn successor(&self, from: TimelineName) -> TimelineName {
+        let line = self.continuations(from);
+        let mut current = self.current();
+        current.retain(|it| line.contains(&it.name));
+        match current[..] {
+            [] => line.last().copied().unwrap_or(from),
+            [only] => only.name,
+            _ => from,
+        }
+    }
+
+    /// Returns a timeline and those that it descends from, newest first.
+    pub(crate) fn ancestry<'a>(&'a self, of: &'a Timeline) -> Vec<&'a Timeline> {
+        let mut line = vec![of];
+        for earlier in self.timelines.iter().rev().filter(|it| it.name < of.name) {
+            let is_child = |it: &&Timeline| {
+                it.origin.and_then(|it| it.parent) == Some(earlier.name)
+                    || it.seems_to_follow(earlier)
+            };
+            if line.iter().any(is_child) {
+                line.push(earlier);
+            }
+        }
+        line
+    }
+
+    /// Returns the earliest known ancestor, which need not exist any more.
+    fn root(&self, mut name: TimelineName) -> TimelineName {
+        while let Some(parent) = self.get(name).and_then(|it| it.origin?.parent)
+            && parent < name
+        {
+            name = parent;
+        }
+        name
+    }
+
+    /// Returns a claim that `other` ends where it does now.
+    pub(crate) fn claim(&self, other: &Timeline) -> Claim {
+        let claims = self.timelines.iter().flat_map(|it| &it.claims);
+        let (index, unix_ms) = other.extent();
+        Claim {
+            other: other.name,
+            rank: claims
+                .map(|it| it.rank)
+                .max()
+                .unwrap_or(0)
+                .saturating_add(1),
+            index,
+            unix_ms,
+        }
+    }
+
+    /// Returns the claims that the cluster which writes `own`, and is at `now`, has yet to make.
+    ///
+    /// It claims each earlier relative once, when it has reached that timeline's revision. It also
+    /// repeats the claims of others, because those expire with their timelines.
+    pub(crate) fn due_claims(
+        &self,
+        own: TimelineName,
+        origin: Option<Origin>,
+        now: Point,
+    ) -> Vec<Claim> {
+        let made = self.lineage_of(own).map_or(&[][..], |it| &it.claims);
+        let root = self.root(origin.and_then(|it| it.parent).unwrap_or(own));
+        let is_due = |it: &&Timeline| {
+            let is_passed = self.root(it.name) == root && it.highest_revision() <= now.revision;
+            let is_new = it.name < own && !made.iter().any(|claim| claim.other == it.name);
+            is_new && (is_passed || self.is_replaced(it))
+        };
+        let claim = |other: &Timeline| {
+            let mut claim = self.claim(other);
+            // The cluster's previous leader may still be uploading what it had.
+            if origin.and_then(|it| it.continued()) == Some(other.name) {
+                claim.index = claim.index.max(now.position.index);
+                claim.unix_ms = claim.unix_ms.max(now.unix_ms + CLOCK_TOLERANCE_MS);
+            }
+            claim
+        };
+        self.timelines.iter().filter(is_due).map(claim).collect()
+    }
+
+    /// If a wrong clock has dated the end of a timeline, returns the last point before that.
+    pub fn last_dated(&self, timeline: &Timeline, now_ms: u64) -> Option<Point> {
+        let origins = self.timelines.iter().filter_map(|it| it.origin);
+        let corrections =
+            origins.filter(|it| it.kind == Kind::Retimed && it.parent == Some(timeline.name));
+        let corrected_ms = corrections.map(|it| it.unix_ms).min();
+        let mut steps = timeline.logs.windows(2).map(|it| (it[0].to, it[1].to));
+        let wrong = steps.find(|(before, after)| {
+            let is_jump = after.unix_ms.saturating_sub(before.unix_ms) > ALIVE_MS;
+            let limit_ms = corrected_ms.filter(|_| is_jump).unwrap_or(u64::MAX);
+            after.unix_ms.saturating_sub(CLOCK_TOLERANCE_MS) > limit_ms.min(now_ms)
+        });
+        wrong.map(|(before, _)| before)
+    }
+}

@@ -1,0 +1,96 @@
+//! The file next to a standby's data that names its source, so that it resumes after a restart.
+//!
+//! ```text
+//! TIMELINE BASE_INDEX URL CHOICE
+//! HIGHEST_REVISION KNOWN
+//! ```
+//!
+//! Version 0.1.1 wrote only the first line. `CHOICE` and `KNOWN` can be empty.
+
+use crate::names::TimelineName;
+use quorate_base::env::{Disk, OpenMode, read_full};
+use quorate_member::remove_tree;
+use std::io;
+
+const FILE: &str = "SOURCE";
+const BYTES_MAX: usize = 8192;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    pub timeline: TimelineName,
+    /// The index of the newest base when the copy was built.
+    pub base_index: u64,
+    pub url: String,
+    /// The timeline that the user has chosen. The standby may have moved on to a later one.
+    pub choice: Option<String>,
+    /// The newest timeline at the time of that choice. Only later ones can compete.
+    pub known: Option<TimelineName>,
+    /// The highest revision that the standby has seen in the archive.
+    pub highest_revision: u64,
+}
+
+impl Source {
+    pub fn new(timeline: TimelineName, url: String) -> Self {
+        Self {
+            timeline,
+            base_index: 0,
+            url,
+            choice: None,
+            known: None,
+            highest_revision: 0,
+        }
+    }
+
+    pub fn choose(&mut self, choice: Option<String>, newest: Option<TimelineName>) {
+        (self.known, self.choice) = (newest.filter(|_| choice.is_some()), choice);
+    }
+
+    pub fn read(disk: &dyn Disk, dir: &str) -> Option<Self> {
+        let file = disk
+            .open(&format!("{dir}/{FILE}"), OpenMode::ReadOnly)
+            .ok()?;
+        let mut bytes = vec![0; BYTES_MAX];
+        let len = read_full(&*file, &mut bytes, 0).ok()?;
+        let mut lines = std::str::from_utf8(&bytes[..len]).ok()?.lines();
+        let [timeline, base_index, rest] = Vec::from_iter(lines.next()?.splitn(3, ' '))
+            .try_into()
+            .ok()?;
+        let (url, choice) = rest.rsplit_once(' ')?;
+        let timeline = TimelineName::parse(timeline)?;
+        let mut source = Self::new(timeline, url.to_owned());
+        source.base_index = base_index.parse().ok()?;
+        source.choose(
+            Some(choice.to_owned()).filter(|it| !it.is_empty()),
+            Some(timeline),
+        );
+        if let Some((highest_revision, known)) = lines.next().and_then(|it| it.split_once(' ')) {
+            source.highest_revision = highest_revision.parse().ok()?;
+            source.known = TimelineName::parse(known);
+        }
+        Some(source)
+    }
+
+    /// Replaces the file atomically.
+    pub fn write(&self, disk: &dyn Disk, dir: &str) -> io::Result<()> {
+        let text = format!(
+            "{} {} {} {}\n{} {}",
+            self.timeline,
+            self.base_index,
+            self.url,
+            self.choice.as_deref().unwrap_or_default(),
+            self.highest_revision,
+            self.known.map(|it| it.to_string()).unwrap_or_default()
+        );
+        let (path, next) = (format!("{dir}/{FILE}"), format!("{dir}/{FILE}.new"));
+        remove_tree(disk, &next)?;
+        let file = disk.open(&next, OpenMode::CreateNew)?;
+        file.write_all_at(text.as_bytes(), 0)?;
+        file.sync_all()?;
+        disk.rename(&next, &path)?;
+        disk.sync_dir(dir)
+    }
+
+    pub fn remove(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+        remove_tree(disk, &format!("{dir}/{FILE}"))
+    }
+}

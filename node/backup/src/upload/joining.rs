@@ -1,0 +1,255 @@
+//! Decides which timeline a leader writes, and starts one if it must.
+//!
+//! The replicated [`Record`] names the cluster's timeline. The leader appends to it only if the
+//! digests prove that the archive has this member's history and no other.
+
+use super::cut::{Relation, relation};
+use super::frontier::{Frontier, Writer};
+use super::uploader::Uploader;
+use crate::archive::Archive;
+use crate::catalog::{self, Catalog, Timeline};
+use crate::error::Error;
+use crate::lineage::{Kind, Origin};
+use crate::names::{Log, Point, TimelineName};
+use crate::record::Record;
+use quorate_kv::CLOCK_TOLERANCE_MS;
+use quorate_raft::mark;
+use quorate_storage::revision_log::LogReader;
+use std::collections::BTreeSet;
+
+/// A listing, and the member's state after a read barrier that followed it.
+pub(super) struct Survey<'a> {
+    pub archive: &'a Archive,
+    pub catalog: Catalog,
+    pub log: &'a LogReader,
+    pub writer: Writer,
+}
+
+impl Uploader {
+    /// Continues the cluster's timeline or starts a new one. Returns whether the listing is still
+    /// complete, which it is not if this has added to the lineage.
+    pub(super) fn join(&mut self, survey: &Survey<'_>) -> Result<bool, Error> {
+        let Survey {
+            archive,
+            catalog,
+            log,
+            writer,
+        } = survey;
+        let record = self.adopt(survey)?;
+        let listed = record.timeline.and_then(|name| catalog.get(name));
+        let is_encrypted = archive.keys.writing().is_some();
+        let is_own = record.timeline.is_some_and(|it| writer.wrote(it));
+        let fits = is_own
+            && record
+                .timeline
+                .is_some_and(|it| it.is_encrypted == is_encrypted);
+        let before = self.frontier.take();
+        let origin = |kind, revision| Origin {
+            kind,
+            parent: record.timeline,
+            revision,
+            unix_ms: 0,
+        };
+        if let (Some(_), Some(revision)) = (record.timeline, record.restored) {
+            return self.start(survey, origin(Kind::Restored, revision), None);
+        }
+        let Some((listed, frontier)) = listed.and_then(|it| Some((it, Frontier::of(it, None)?)))
+        else {
+            let gap = before.filter(|it| Some(it.timeline) == record.timeline);
+            let gap = gap.map(|it| format!("timeline {} was deleted", it.timeline));
+            return match (record.timeline, record.origin) {
+                (Some(name), _) if fits => self.begin(survey, name, record.origin, gap),
+                (_, Some(origin)) if is_own => self.start(survey, origin, gap),
+                (Some(_), _) => self.start(survey, origin(Kind::Diverged, 0), gap),
+                (None, _) => self.start(survey, origin(Kind::Created, 0), gap),
+            };
+        };
+        let (name, end) = (frontier.timeline, frontier.end);
+        if before.map(|it| it.end.position) == Some(end.position) {
+            self.proven.insert(end.position);
+        } else {
+            self.place = None;
+        }
+        if let Some(revision) = self.divergence(log, listed, is_own)? {
+            let why = format!("timeline {name} has changes that this cluster does not have");
+            return self.start(survey, origin(Kind::Diverged, revision), Some(why));
+        }
+        let now = self.shared.handle.time();
+        if now.is_settled && end.unix_ms > now.unix_ms + CLOCK_TOLERANCE_MS {
+            mark!("backup: the archive is dated ahead");
+            return self.start(survey, origin(Kind::Retimed, end.revision), None);
+        }
+        self.frontier = Some(frontier).filter(|_| fits);
+        // A log proves that this cluster still runs, which voids any claim that it has ended.
+        self.is_hurried |= catalog.is_replaced(listed);
+        if fits && self.upload(archive, log)? {
+            self.shared.state.lock().listed = Some(frontier);
+            return self.introduce(survey, name, record.origin);
+        }
+        let gap = fits.then(|| {
+            format!("the leader does not have the changes that follow {end} in timeline {name}")
+        });
+        self.start(survey, origin(Kind::Continued, end.revision), gap)
+    }
+
+    /// Takes over a timeline that version 0.1.1 has started for this cluster. Returns the record.
+    fn adopt(&self, survey: &Survey<'_>) -> Result<Record, Error> {
+        let record = self.shared.record();
+        let found = survey.catalog.timelines.iter().rfind(|it| {
+            it.origin.is_none() && survey.writer.wrote(it.name) && Some(it.name) > record.timeline
+        });
+        match found.and_then(|it| Frontier::of(it, None)) {
+            Some(it) if relation(survey.log, it.end.position)? == Relation::Contains => {
+                self.shared.change_record(|record| {
+                    (record.timeline, record.origin) = (Some(it.timeline), None);
+                    record.restored = None;
+                })
+            }
+            _ => Ok(record),
+        }
+    }
+
+    /// If the timeline has a history that this member lacks, returns the last common revision.
+    /// A recovered cluster needs proof that it lacks nothing.
+    fn divergence(
+        &mut self,
+        log: &LogReader,
+        timeline: &Timeline,
+        is_own: bool,
+    ) -> Result<Option<u64>, Error> {
+        let steps = timeline.logs.iter().filter(|it| it.from != it.to.position);
+        let starts = BTreeSet::from_iter(steps.map(|it| it.from));
+        let ends = timeline.logs.iter().map(|it| it.to.position);
+        let tips = BTreeSet::from_iter(ends.filter(|it| !starts.contains(it)));
+        self.proven.retain(|it| tips.contains(it));
+        for tip in &tips - &self.proven {
+            let is_last = Some(&tip) == tips.last();
+            match relation(log, tip)? {
+                Relation::Contains => {}
+                Relation::Unknown if is_own || !is_last => {}
+                Relation::Unknown | Relation::Differs => {
+                    let first = timeline.logs[0].to;
+                    let route = catalog::route(first.position, &timeline.logs);
+                    let common = route.partition_point(|it| {
+                        relation(log, it.to.position).is_ok_and(|it| it != Relation::Differs)
+                    });
+                    return Ok(Some(route[..common].last().map_or(0, |it| it.to.revision)));
+                }
+            }
+            self.proven.insert(tip);
+        }
+        Ok(None)
+    }
+
+    /// Names a new timeline in the replicated state, and then starts it in the archive.
+    fn start(
+        &mut self,
+        survey: &Survey<'_>,
+        origin: Origin,
+        gap: Option<String>,
+    ) -> Result<bool, Error> {
+        self.frontier = None;
+        let unix_ms = self.shared.handle.time().unix_ms;
+        let listed = survey.catalog.timelines.iter().map(|it| it.name);
+        let last_s = listed.chain(origin.parent).map(|it| it.started_s).max();
+        let name = TimelineName {
+            started_s: (unix_ms / 1000).max(last_s.unwrap_or(0) + 1),
+            cluster: survey.writer.cluster,
+            epoch: survey.writer.epoch,
+            random: self.shared.rng.lock().next_u64() as u32,
+            is_encrypted: survey.archive.keys.writing().is_some(),
+        };
+        if !name.is_encrypted && origin.parent.is_some_and(|it| it.is_encrypted) {
+            tracing::warn!(
+                "the backup is no longer encrypted, because this member has no key file"
+            );
+        }
+        let origin = Some(Origin { unix_ms, ..origin });
+        self.shared.change_record(|record| {
+            (record.timeline, record.origin, record.restored) = (Some(name), origin, None);
+        })?;
+        self.report_gap(name, gap);
+        match self.pass_barrier(survey.log)? {
+            true => self.begin(survey, name, origin, None),
+            false => Ok(false),
+        }
+    }
+
+    /// Writes the lineage, and an empty log by which other members find the timeline's position.
+    fn begin(
+        &mut self,
+        survey: &Survey<'_>,
+        timeline: TimelineName,
+        origin: Option<Origin>,
+        gap: Option<String>,
+    ) -> Result<bool, Error> {
+        self.report_gap(timeline, gap);
+        self.introduce(survey, timeline, origin)?;
+        let to = self.durable_point(survey.log);
+        let first = Log {
+            from: to.position,
+            to,
+            bytes: 0,
+        };
+        let name = first.name(&timeline.to_string());
+        survey.archive.put_empty(&name, &self.shared.rng)?;
+        tracing::info!(%timeline, revision = to.revision, "started a backup timeline");
+        (self.place, self.base_ms) = (None, 0);
+        self.publish(Frontier::new(timeline, to));
+        Ok(false)
+    }
+
+    fn report_gap(&self, timeline: TimelineName, gap: Option<String>) {
+        if let Some(why) = gap {
+            mark!("backup: a gap");
+            self.shared.metrics.backup.gaps.inc();
+            tracing::error!(%timeline, why, "the backup has a gap, and continues with a new base");
+            self.shared.state.lock().gap = Some((timeline, why));
+        }
+    }
+
+    /// Writes the missing parts of the timeline's lineage. Returns whether there were none.
+    fn introduce(
+        &self,
+        survey: &Survey<'_>,
+        timeline: TimelineName,
+        origin: Option<Origin>,
+    ) -> Result<bool, Error> {
+        let (catalog, folder) = (&survey.catalog, timeline.to_string());
+        let is_stated = catalog
+            .lineage_of(timeline)
+            .is_some_and(|it| it.origin.is_some());
+        let stated = origin.filter(|_| !is_stated).map(|it| it.name(&folder));
+        let claims = catalog.due_claims(timeline, origin, self.durable_point(survey.log));
+        let claims = claims.iter().map(|it| it.name(&folder));
+        let names = Vec::from_iter(stated.into_iter().chain(claims));
+        for name in &names {
+            survey.archive.put_empty(name, &self.shared.rng)?;
+        }
+        Ok(names.is_empty())
+    }
+
+    fn durable_point(&self, log: &LogReader) -> Point {
+        let (durable, revision) = log.durable();
+        Point {
+            position: durable.into(),
+            revision: revision.max(1),
+            unix_ms: self.covered.map_or(0, |(_, unix_ms)| unix_ms),
+        }
+    }
+}
+
+/// Describes the timelines that keep a restore from choosing `own` automatically.
+pub(super) fn conflict(catalog: &Catalog, own: TimelineName) -> Option<String> {
+    let mut others = catalog.current();
+    others.retain(|it| it.name != own);
+    (!others.is_empty()).then(|| {
+        format!(
+            "the archive also has {}, so a restore cannot choose this cluster's timeline {own} \
+             automatically. If this cluster has lost its data, stop it and restore that other timeline. \
+             Otherwise, give each cluster its own URL, or run `quorate backup choose URL \
+             --timeline NAME`",
+            catalog.describe(&others)
+        )
+    })
+}

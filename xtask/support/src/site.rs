@@ -1,0 +1,158 @@
+//! Runs a cluster of any size whose members can be restored, copied and given a wrong clock.
+
+use crate::{shell, wait};
+use anyhow::{Context, Result};
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// The members of one cluster. Member `N` has the data directory `dir/mN`.
+pub struct Site {
+    /// The binary that members start next.
+    pub program: PathBuf,
+    /// Holds the data directories and the logs.
+    pub dir: PathBuf,
+    /// The client port of the first member. Each member uses two ports.
+    pub port: u16,
+    /// Further flags of every start, separated by spaces.
+    pub flags: String,
+    members: Vec<Option<Child>>,
+}
+
+impl Site {
+    /// Describes a cluster, without starting it.
+    pub fn new(program: &Path, dir: PathBuf, port: u16, size: usize, flags: &str) -> Result<Self> {
+        fs::create_dir_all(&dir)?;
+        let source = shell::root().join("xtask/support/src/clock.c");
+        let (source, library) = (source.to_string_lossy(), dir.join("clock.so"));
+        let args = [
+            "-shared",
+            "-fPIC",
+            "-o",
+            &library.to_string_lossy(),
+            &source,
+        ];
+        shell::output("cc", &args)?;
+        Ok(Self {
+            program: program.to_owned(),
+            dir,
+            port,
+            flags: flags.to_owned(),
+            members: (0..size).map(|_| None).collect(),
+        })
+    }
+
+    /// Returns the number of members.
+    pub fn size(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Returns a member's data directory.
+    pub fn data(&self, member: usize) -> PathBuf {
+        self.dir.join(format!("m{member}"))
+    }
+
+    /// Returns a member's client address.
+    pub fn endpoint(&self, member: usize) -> String {
+        format!("127.0.0.1:{}", usize::from(self.port) + 2 * member)
+    }
+
+    /// Returns the client addresses of all members.
+    pub fn endpoints(&self) -> String {
+        Vec::from_iter((0..self.size()).map(|it| self.endpoint(it))).join(",")
+    }
+
+    fn peer_url(&self, member: usize) -> String {
+        format!(
+            "http://127.0.0.1:{}",
+            usize::from(self.port) + 2 * member + 1
+        )
+    }
+
+    /// Returns the flags that `snapshot restore` and `node` have in common.
+    pub fn identity(&self, member: usize) -> String {
+        let all = (0..self.size()).map(|it| format!("m{it}={}", self.peer_url(it)));
+        format!(
+            "--name=m{member} --data-dir={} --initial-advertise-peer-urls={} --initial-cluster={}",
+            self.data(member).display(),
+            self.peer_url(member),
+            Vec::from_iter(all).join(",")
+        )
+    }
+
+    /// Starts a member with more flags, and waits until its port is open.
+    pub fn start(&mut self, member: usize, more: &str) -> Result<()> {
+        let (endpoint, log) = (self.endpoint(member), self.log_path(member));
+        let line = format!(
+            "node {} --listen-client-urls=http://{endpoint} --advertise-client-urls=http://{endpoint} \
+             --listen-peer-urls={} {} {more}",
+            self.identity(member),
+            self.peer_url(member),
+            self.flags
+        );
+        let child = Command::new(&self.program)
+            .args(line.split_whitespace())
+            .env("LD_PRELOAD", self.dir.join("clock.so"))
+            .env("CLOCK_SHIFT", self.dir.join(format!("m{member}.shift")))
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(File::options().create(true).append(true).open(&log)?)
+            .spawn()?;
+        let child = self.members[member].insert(child);
+        wait::try_until("the member's port", Duration::from_mins(1), || {
+            let has_exited = child.try_wait()?.is_some();
+            anyhow::ensure!(
+                !has_exited,
+                "the member has exited:\n{}",
+                shell::read(&log)?
+            );
+            Ok(TcpStream::connect(&endpoint).is_ok())
+        })
+    }
+
+    /// Starts every member that does not run.
+    pub fn start_all(&mut self, more: &str) -> Result<()> {
+        (0..self.size()).try_for_each(|member| match self.members[member] {
+            Some(_) => Ok(()),
+            None => self.start(member, more),
+        })
+    }
+
+    /// Kills a member with SIGKILL.
+    pub fn kill(&mut self, member: usize) {
+        if let Some(mut child) = self.members[member].take() {
+            drop(child.kill().and_then(|()| child.wait()));
+        }
+    }
+
+    /// Kills every member.
+    pub fn kill_all(&mut self) {
+        (0..self.size()).for_each(|member| self.kill(member));
+    }
+
+    /// Sets how far the wall clock of a member is ahead, now and after a restart.
+    pub fn shift_clock(&self, member: usize, seconds: i64) -> Result<()> {
+        let next = self.dir.join("shift");
+        fs::write(&next, seconds.to_string())?;
+        fs::rename(next, self.dir.join(format!("m{member}.shift"))).context("no directory")
+    }
+
+    /// Returns the path of a member's log.
+    pub fn log_path(&self, member: usize) -> PathBuf {
+        self.dir.join(format!("m{member}.log"))
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.kill_all();
+    }
+}
+
+/// Returns the current time as Quorate's commands accept it.
+pub fn now() -> Result<String> {
+    let printed = shell::output("date", &["-u", "+%FT%T.%3NZ"])?;
+    Ok(printed.trim().to_owned())
+}
