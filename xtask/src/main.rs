@@ -14,6 +14,7 @@ mod compat;
 mod console;
 mod deny;
 mod dist;
+mod drills;
 mod faults;
 mod fixture;
 mod foreign;
@@ -69,6 +70,8 @@ enum Command {
         #[arg(default_value = releases::LATEST.version, value_parser = releases::parse)]
         from: releases::Release,
     },
+    /// Runs seeded sequences of administrators' actions and accidents on real processes.
+    Drills(drills::Options),
     /// Writes a fixture, with the release that it belongs to or with this tree.
     Fixture {
         /// Its name, such as `format-5` or `release-0.1.1`.
@@ -185,6 +188,7 @@ fn main() -> ExitCode {
         Command::Tools => install_tools(),
         Command::Surface(options) => surface::run(&options),
         Command::Upgrade { from } => upgrade::run(from),
+        Command::Drills(options) => drills::run(&options),
         Command::Macos => macos::run(),
         Command::Notices { directory } => notices::write(&directory),
         Command::Fixture { name } => fixture::run(&name),

@@ -1,8 +1,8 @@
 //! `cargo xtask nightly`: runs the checks that take too long for CI. Run them before a release.
 
 use crate::{
-    bench, checks, compat, console, deny, dist, faults, foreign, fuzz, kube, macos, planted,
-    upgrade,
+    bench, checks, compat, console, deny, dist, drills, faults, foreign, fuzz, kube, macos,
+    planted, upgrade,
 };
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
@@ -45,6 +45,8 @@ pub enum Part {
     GoClient,
     /// Runs the storage tests of the Kubernetes API server against a keyspace.
     KubernetesStorage,
+    /// Runs 30 minutes of drills, and backs up to the emulators of three clouds.
+    Drills,
     /// Runs tooz's tests, and Patroni under 100 faults.
     Foreign,
     /// Runs the comparison with etcd, and the long scenarios on Kubernetes.
@@ -108,6 +110,7 @@ pub fn run(part: Option<Part>) -> Result<()> {
             faults: 100,
             seed: 1,
         }),
+        Part::Drills => drills(),
         Part::Faults => faults(),
         Part::Kube => compat::run("").and_then(|()| kube::run(&["kube", "test", "--long"])),
         Part::Console => {
@@ -130,6 +133,16 @@ pub fn run(part: Option<Part>) -> Result<()> {
             bench::run(&BenchCommand::parse_from(["bench", "--million", "--trials"]).options)
         }
     }
+}
+
+fn drills() -> Result<()> {
+    compat::run("buckets")?;
+    drills::run(&drills::Options {
+        seed: 1,
+        seconds: 1800,
+        release: None,
+        keep_going: false,
+    })
 }
 
 fn upgrades() -> Result<()> {

@@ -10,7 +10,7 @@ use super::{Kube, now, seconds_since};
 use crate::topology::Node;
 use anyhow::{Result, anyhow, ensure};
 use quorate_support::{s3, shell, wait};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const NAMESPACE: &str = "backup";
 
@@ -42,13 +42,19 @@ pub fn restore_and_promote(kube: &Kube) -> Result<()> {
     put(&cluster, "restored")?;
     report(&format!("restored to {second}"));
 
+    let standby = start_standby(&setup)?;
     lose(cluster)?;
     let cluster = restore_while_the_operator_is_killed(&setup)?;
     expect_keys(&cluster, &["early", "restored"])?;
     report("restored to the end");
 
-    promote_standby(&setup, cluster)?;
+    choose_the_new_timeline(&standby, &cluster)?;
+    promote_standby(&standby, cluster)?;
     report("promoted a standby");
+    standby.clear()?;
+
+    report_a_cluster_that_starts_empty(&setup)?;
+    report("reported an unrelated cluster");
     Ok(())
 }
 
@@ -215,8 +221,49 @@ fn restore_while_the_operator_is_killed(setup: &Setup) -> Result<Cluster> {
     })
 }
 
-/// Switches over without a loss: the source stops after its last write is in the archive.
-fn promote_standby(setup: &Setup, source: Cluster) -> Result<()> {
+/// The manifest is applied again without its restore. The new cluster must report the old
+/// timelines, and its CronJob must verify only its own.
+fn report_a_cluster_that_starts_empty(setup: &Setup) -> Result<()> {
+    let cluster = setup.create("empty", 1, &setup.backup())?;
+    cluster.expect_warnings()?;
+    wait_for_status(&cluster, "BackupReady names the other timeline", |object| {
+        text(&condition(object, "BackupReady")["message"]).contains("the archive also has timeline")
+    })?;
+    let own = format!(
+        "--timeline={}",
+        text(&cluster.object()["status"]["backup"]["timeline"])
+    );
+    wait_for_status(&cluster, "the CronJob names the timeline", |_| {
+        let cron_job = cluster.json(&["get", "cronjob", "demo-verify"]);
+        cron_job.is_ok_and(|it| it.to_string().contains(&own))
+    })?;
+    cluster.clear()
+}
+
+/// The source has been restored. The standby must report that, and follow only when told to.
+fn choose_the_new_timeline(standby: &Cluster, source: &Cluster) -> Result<()> {
+    standby.expect_warnings()?;
+    let wait_for_reason = |reason: &str| {
+        wait_for_status(standby, &format!("the reason is {reason}"), |object| {
+            condition(object, "Ready")["reason"] == reason
+        })
+    };
+    wait_for_reason("StandbyBehind")?;
+    let timeline = source.object()["status"]["backup"]["timeline"].take();
+    let patch = json!({"spec": {"bootstrap": {"restore": {"timeline": timeline}}}});
+    standby.kubectl(&[
+        "patch",
+        "kvc/demo",
+        "--type=merge",
+        "-p",
+        &patch.to_string(),
+    ])?;
+    wait_for_status(standby, "the standby follows that timeline", |object| {
+        has(object, "Ready", "True") && object["status"]["restore"]["timeline"] == timeline
+    })
+}
+
+fn start_standby(setup: &Setup) -> Result<Cluster> {
     let standby = setup.create("standby", 3, &setup.restore("follow: true"))?;
     standby.kubectl(&[
         "wait",
@@ -224,7 +271,12 @@ fn promote_standby(setup: &Setup, source: Cluster) -> Result<()> {
         "kvc/demo",
         "--timeout=180s",
     ])?;
-    let plugin = Plugin::new(&standby)?;
+    Ok(standby)
+}
+
+/// Switches over without a loss: the source stops after its last write is in the archive.
+fn promote_standby(standby: &Cluster, source: Cluster) -> Result<()> {
+    let plugin = Plugin::new(standby)?;
     print!(
         "{}",
         plugin.says("status", true, "Standby: has at least revision")?
@@ -234,7 +286,6 @@ fn promote_standby(setup: &Setup, source: Cluster) -> Result<()> {
     source.clear()?;
     plugin.says("promote", true, "follow=false")?;
     standby.wait_converged(3)?;
-    expect_keys(&standby, &["early", "restored", "switched"])?;
-    plugin.says("promote", false, "is not a standby")?;
-    standby.clear()
+    expect_keys(standby, &["early", "restored", "switched"])?;
+    plugin.says("promote", false, "is not a standby").map(drop)
 }

@@ -289,19 +289,19 @@ pub const LONG: &[Scenario] = &[
 /// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
 pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
-/// The scenarios that CI runs for every commit.
+/// The scenarios that are in every rotation.
 const ALWAYS: &[&str] = &[
     "crd", "examples", "image", "install", "scale", "harm", "manual",
 ];
 
-/// Three of four commits add one of these groups.
+/// Three of four rotations add one of these groups.
 const SHORT_GROUPS: [&[&str]; 3] = [
     &["cel", "tls", "changes", "volumes"],
     &["users", "keyspaces", "plugin", "upgrade", "leave"],
     &["recover", "production", "kills", "retain", "ends"],
 ];
 
-/// Every fourth commit adds one of these groups.
+/// Every fourth rotation adds one of these groups.
 const LONG_GROUPS: [&[&str]; 9] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],

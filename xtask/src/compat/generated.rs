@@ -21,6 +21,15 @@ pub struct Generator {
 }
 
 impl Generator {
+    /// Creates a generator that is used only for its numbers.
+    pub const fn new(state: u64) -> Self {
+        Self {
+            state,
+            revision: 0,
+            is_sloppy: false,
+        }
+    }
+
     pub fn below(&mut self, limit: usize) -> usize {
         self.state = self
             .state

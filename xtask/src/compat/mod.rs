@@ -4,6 +4,7 @@
 //! The scripts are `xtask/compat/*.txt`. The module `script` documents their syntax, and `mask`
 //! lists the allowed differences. Set `QUORATE_BIN` to compare an existing binary.
 
+mod buckets;
 mod coverage;
 pub mod differential;
 pub mod gateway;
@@ -17,6 +18,8 @@ mod rest;
 mod script;
 mod startup;
 mod storage;
+
+pub use generated::Generator;
 
 use anyhow::{Context, Result, bail};
 use player::Player;
@@ -50,6 +53,9 @@ struct Exchange {
 pub fn run(filter: &str) -> Result<()> {
     if filter == "kubernetes-storage" {
         return storage::run(&cluster::quorate()?.program);
+    }
+    if filter == "buckets" {
+        return buckets::run(&cluster::quorate()?.program.canonicalize()?);
     }
     let tools = etcd::oracle()?;
     let quorate = Server {

@@ -33,7 +33,15 @@ pub fn run(release: Release) -> Result<()> {
         more: FLAGS,
         ..new.clone()
     };
-    let mut cluster = Cluster::start(&server, &shell::target().join("upgrade"), BASE_PORT)?;
+    let (dir, archive) = (
+        shell::target().join("upgrade"),
+        shell::target().join("upgrade-archive"),
+    );
+    drop(std::fs::remove_dir_all(&archive));
+    // Version 0.1.0 has no backup.
+    let url = (release.version != "0.1.0").then(|| format!("file://{}", archive.display()));
+    let flags = url.as_ref().map(|it| format!("--backup-url={it}"));
+    let mut cluster = Cluster::start_with(&server, &dir, BASE_PORT, &flags.unwrap_or_default())?;
     let load = Load::new([0, 1, 2].map(|slot| cluster.endpoint(slot)));
     let mut has_risen = false;
     let rolled = load.during(|| {
@@ -48,6 +56,8 @@ pub fn run(release: Release) -> Result<()> {
                 );
             }
             load.compare_hashes()?;
+            url.iter()
+                .try_for_each(|it| check_backup(&cluster, it, [&old, &new.program]))?;
         }
         has_risen = upgrade_and_raise(&mut cluster, &load, &new.program, release)?;
         Ok(())
@@ -71,6 +81,24 @@ pub fn run(release: Release) -> Result<()> {
         release.version,
         load.acknowledged()
     );
+    Ok(())
+}
+
+/// Checks that the backup is up to date in its first timeline, and that both versions restore it.
+fn check_backup(cluster: &Cluster, url: &str, programs: [&Path; 2]) -> Result<()> {
+    for program in programs {
+        let client = Client {
+            program: program.to_path_buf(),
+            endpoint: cluster.endpoint(0),
+        };
+        let archived = client.json("backup wait")?["to"]["revision"].as_u64();
+        let listed = client.json(&format!("backup list {url}"))?;
+        let verified = client.json(&format!("backup verify {url}"))?;
+        ensure!(
+            listed["timelines"][1].is_null() && verified["revision"].as_u64() >= archived,
+            "revision {archived:?} is archived, but {verified} is verified, in {listed}"
+        );
+    }
     Ok(())
 }
 

@@ -1,0 +1,376 @@
+//! What administrators and accidents do. Each action ends with a production cluster that runs.
+
+use super::model::{Drill, PATIENCE, State, pause};
+use anyhow::{Context, Result, ensure};
+use quorate_support::site::Site;
+use quorate_support::{shell, wait};
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+type Action = fn(&mut Drill) -> Result<()>;
+
+pub const ACTIONS: [(&str, Action); 17] = [
+    ("add a user", Drill::add_user),
+    ("kill", kill),
+    ("bucket outage", outage),
+    ("clock jump", clock_jump),
+    ("start with a wrong clock", wrong_clock),
+    ("wipe the disks", wipe),
+    ("run a clone", clone),
+    ("force a new cluster", force_new_cluster),
+    ("rehearse a restore", rehearse),
+    ("rewind", rewind),
+    ("start a standby", start_standby),
+    ("start a standby", start_standby),
+    ("promote", promote),
+    ("prune", prune),
+    ("choose", choose),
+    ("damage the archive", damage),
+    ("copy the archive", copy_archive),
+];
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+fn copy(drill: &mut Drill, from: &Path, to: &Path) -> Result<()> {
+    drill.note(&format!("cp -a {} {}", from.display(), to.display()));
+    shell::output("cp", &["-a", &text(from), &text(to)]).map(drop)
+}
+
+fn kill(drill: &mut Drill) -> Result<()> {
+    drill.write()?;
+    let member = drill.random.below(drill.production.size());
+    drill.production.kill(member);
+    drill.production.start_all("")
+}
+
+fn outage(drill: &mut Drill) -> Result<()> {
+    fs::remove_file(drill.dir.join("mount"))?;
+    drill.write()?;
+    drill.add_user()?;
+    drill.mark()?;
+    pause(3 * SECOND);
+    for member in 0..drill.production.size() {
+        let line = format!(
+            "backup status --endpoints={}",
+            drill.production.endpoint(member)
+        );
+        ensure!(
+            drill.quorate(&line).is_err(),
+            "a member reports OK during an outage"
+        );
+    }
+    drill.add_user()?;
+    Ok(symlink("bucket", drill.dir.join("mount"))?)
+}
+
+fn wrong_shift(drill: &mut Drill) -> i64 {
+    [-43_200, 600, 43_200, 31_536_000][drill.random.below(4)]
+}
+
+fn clock_jump(drill: &mut Drill) -> Result<()> {
+    let (member, seconds) = (
+        drill.random.below(drill.production.size()),
+        wrong_shift(drill),
+    );
+    drill.note(&format!("# the clock of m{member} is {seconds} s ahead"));
+    drill.production.shift_clock(member, seconds)?;
+    pause(2 * SECOND);
+    if drill.random.below(2) == 0 {
+        drill.write()?;
+    }
+    drill.production.shift_clock(member, 0)
+}
+
+fn wrong_clock(drill: &mut Drill) -> Result<()> {
+    let seconds = wrong_shift(drill);
+    drill.note(&format!(
+        "# m0 starts with a clock that is {seconds} s ahead"
+    ));
+    for seconds in [seconds, 0] {
+        drill.production.kill(0);
+        drill.production.shift_clock(0, seconds)?;
+        drill.production.start_all("")?;
+        drill.write()?;
+        pause(SECOND);
+    }
+    // A member without peers cannot know that its clock is wrong.
+    drill.has_wrong_times |= drill.production.size() == 1;
+    Ok(())
+}
+
+/// Writes to a cluster that clients do not use, backs it up, and stops it.
+fn run_briefly(drill: &mut Drill, site: &mut Site, flags: &str) -> Result<()> {
+    site.start_all(flags)?;
+    for _ in 0..=drill.random.below(8) {
+        let line = format!("put other{} x", drill.number());
+        drill.insist(&site.endpoints(), &line)?;
+    }
+    drop(drill.quorate(&format!(
+        "backup wait --timeout=10s --endpoints={}",
+        site.endpoints()
+    )));
+    site.kill_all();
+    Ok(())
+}
+
+/// Restores the production timeline into a new cluster.
+fn restore(drill: &mut Drill, options: &str) -> Result<Site> {
+    let (site, archive) = (drill.site()?, drill.archive());
+    drill.quorate(&format!(
+        "snapshot restore {archive} {options} {}",
+        site.identity(0)
+    ))?;
+    Ok(site)
+}
+
+fn take_over(drill: &mut Drill, site: Site) -> Result<()> {
+    drill.production = site;
+    drill.production.start_all("")
+}
+
+/// The members lose their disks, stay down for eight days, and start empty with the same flags.
+fn wipe(drill: &mut Drill) -> Result<()> {
+    drill.production.kill_all();
+    let old = &drill.production;
+    let mut empty = Site::new(
+        &drill.program,
+        old.dir.clone(),
+        old.port,
+        old.size(),
+        &old.flags,
+    )?;
+    (0..empty.size()).try_for_each(|member| fs::remove_dir_all(empty.data(member)))?;
+    let bucket = text(&drill.dir.join("bucket"));
+    let age = [
+        "-type",
+        "f",
+        "-exec",
+        "touch",
+        "-d",
+        "8 days ago",
+        "{}",
+        "+",
+    ];
+    shell::output("find", &[&[&*bucket], &age[..]].concat())?;
+    run_briefly(drill, &mut empty, "")?;
+    let (archive, state) = (drill.archive(), drill.state.clone());
+    drill.is_right(&archive, "", &state)?;
+    let own = format!("--timeline={}", drill.timeline);
+    let site = restore(drill, &own).context("the empty cluster has destroyed the backup")?;
+    take_over(drill, site)
+}
+
+/// Returns a cluster with a copy of the first member's disk.
+fn cloned(drill: &mut Drill) -> Result<Site> {
+    let site = drill.site()?;
+    drill.production.kill(0);
+    copy(drill, &drill.production.data(0), &site.data(0))?;
+    drill.production.start_all("")?;
+    Ok(site)
+}
+
+fn clone(drill: &mut Drill) -> Result<()> {
+    let mut site = cloned(drill)?;
+    let is_forced = drill.production.size() > 1 || drill.random.below(2) == 0;
+    if drill.random.below(2) == 0 {
+        drill.write()?;
+    }
+    drill.await_backup()?;
+    // A clone has the peer URL of its original.
+    let peer = format!("http://127.0.0.1:{}", drill.production.port + 1);
+    let flags = format!("--initial-advertise-peer-urls={peer} --initial-cluster=m0={peer}");
+    let forced = if is_forced { "--force-new-cluster" } else { "" };
+    run_briefly(drill, &mut site, &format!("{flags} {forced}"))
+}
+
+fn force_new_cluster(drill: &mut Drill) -> Result<()> {
+    // A linearizable read makes the survivor apply every write.
+    drill.insist(&drill.production.endpoint(0), "list key")?;
+    drill.production.kill_all();
+    let old = &drill.production;
+    drill.production = Site::new(&drill.program, old.dir.clone(), old.port, 1, &old.flags)?;
+    drill.production.start_all("--force-new-cluster")
+}
+
+fn rehearse(drill: &mut Drill) -> Result<()> {
+    let mut site = restore(drill, &format!("--timeline={}", drill.timeline))?;
+    run_briefly(drill, &mut site, "")
+}
+
+/// Restores an earlier time, if the archive still has it, and backs up to the same URL.
+fn rewind(drill: &mut Drill) -> Result<()> {
+    let mark = drill.marks[drill.random.below(drill.marks.len())].clone();
+    drill.production.kill_all();
+    let Ok(site) = restore(drill, &format!("--at={}", mark.time)) else {
+        return drill.production.start_all("");
+    };
+    drill.state = mark.state;
+    take_over(drill, site)
+}
+
+fn standby_log(site: &Site) -> PathBuf {
+    site.dir.join("standby.log")
+}
+
+fn start_standby(drill: &mut Drill) -> Result<()> {
+    let site = match drill.standby.take() {
+        Some((mut child, site)) => child.kill().and_then(|()| child.wait()).map(|_| site)?,
+        None => drill.site()?,
+    };
+    let line = format!(
+        "snapshot restore {} --follow {}",
+        drill.archive(),
+        site.identity(0)
+    );
+    let mut command = drill.command(&line);
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+    let mut child = command.stderr(File::create(standby_log(&site))?).spawn()?;
+    let mut has_exited = false;
+    let started = wait::try_until("the standby", PATIENCE, || {
+        has_exited = child.try_wait()?.is_some();
+        Ok(has_exited || shell::read(&standby_log(&site))?.contains("Following"))
+    });
+    // It does not start while histories compete.
+    drill.standby = (!has_exited).then_some((child, site));
+    started
+}
+
+/// A promotion that is not forced must have every write.
+fn promote(drill: &mut Drill) -> Result<()> {
+    if drill.standby.is_none() {
+        start_standby(drill)?;
+        drill.write()?;
+        drill.await_backup()?;
+    }
+    let Some((child, site)) = &mut drill.standby else {
+        return Ok(());
+    };
+    drill.production.kill_all();
+    shell::signal(child.id(), "USR1")?;
+    let mut status = None;
+    wait::try_until("the promotion", PATIENCE, || {
+        status = child.try_wait()?;
+        Ok(status.is_some() || shell::read(&standby_log(site))?.contains("Cannot catch up"))
+    })?;
+    let Some(status) = status else {
+        drill.stop_standby();
+        return drill.production.start_all("");
+    };
+    let (_, site) = drill.standby.take().context("there is a standby")?;
+    ensure!(
+        status.success(),
+        "the promotion has failed: {}",
+        shell::read(&standby_log(&site))?
+    );
+    take_over(drill, site)?;
+    let endpoints = drill.production.endpoints();
+    let users = drill.insist(&endpoints, "user list")?["users"]
+        .as_array()
+        .map_or(0, Vec::len);
+    let keys = drill.keys(&format!("--endpoints={endpoints}"))?;
+    let (found, expected) = (
+        State {
+            keys,
+            users: users as u64,
+        },
+        &drill.state,
+    );
+    ensure!(
+        found == *expected,
+        "the promoted standby has wrong data: {found:?} instead of {expected:?}"
+    );
+    Ok(())
+}
+
+/// Returns the entries of a directory, sorted.
+fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut all = Vec::from_iter(fs::read_dir(dir)?.flatten().map(|it| it.path()));
+    all.sort();
+    Ok(all)
+}
+
+/// Deletes any timeline, which can be the production cluster's.
+fn prune(drill: &mut Drill) -> Result<()> {
+    let timelines = entries(&drill.dir.join("bucket/archive"))?;
+    let timeline = timelines[drill.random.below(timelines.len())].file_name();
+    let timeline = timeline.context("no name")?.display();
+    let line = format!(
+        "backup prune {} --timeline={timeline} --yes",
+        drill.archive()
+    );
+    drop(
+        drill
+            .quorate(&line)
+            .or_else(|_| drill.quorate(&format!("{line} --force"))),
+    );
+    // Another cluster may now be the only one that has run at those times.
+    drill.marks.clear();
+    Ok(())
+}
+
+fn choose(drill: &mut Drill) -> Result<()> {
+    let (archive, state) = (drill.archive(), drill.state.clone());
+    let chosen = drill.quorate(&format!(
+        "backup choose {archive} --timeline={}",
+        drill.timeline
+    ));
+    let is_restored = drill.is_right(&archive, "", &state)?;
+    ensure!(
+        chosen.is_err() || is_restored,
+        "a restore fails after a timeline was chosen"
+    );
+    Ok(())
+}
+
+/// Deletes or changes one object. A listing shows only the former, so the latter needs a new base.
+fn damage(drill: &mut Drill) -> Result<()> {
+    let timeline = drill.dir.join("bucket/archive").join(&drill.timeline);
+    let mut objects = shell::output("find", &[&text(&timeline), "-type", "f"])?;
+    objects.truncate(objects.trim_end().len());
+    let mut objects = Vec::from_iter(objects.lines());
+    objects.sort_unstable();
+    let object = objects[drill.random.below(objects.len())];
+    if drill.random.below(2) == 0 {
+        drill.note(&format!("rm {object}"));
+        return Ok(fs::remove_file(object)?);
+    }
+    drill.note(&format!("echo > {object}"));
+    fs::write(object, "\n")?;
+    let (archive, state) = (drill.archive(), drill.state.clone());
+    if !drill.is_right(&archive, "", &state)? {
+        let is_verified = drill.quorate(&format!("backup verify {archive}")).is_ok();
+        ensure!(
+            !is_verified,
+            "`backup verify` succeeds, but a plain restore fails"
+        );
+    }
+    drill
+        .insist(&drill.production.endpoints(), "backup wait --new-base")
+        .map(drop)
+}
+
+/// A copy gets new modification times, here in the reverse order.
+fn copy_archive(drill: &mut Drill) -> Result<()> {
+    let number = drill.number();
+    let (to, archive) = (drill.dir.join(format!("copy{number}")), drill.archive());
+    fs::create_dir(&to)?;
+    drill.production.kill_all();
+    for timeline in entries(&drill.dir.join("bucket/archive"))?.iter().rev() {
+        shell::output("cp", &["-r", &text(timeline), &text(&to)])?;
+        pause(SECOND / 20);
+    }
+    let state = drill.state.clone();
+    let works = drill.is_right(&archive, "", &state)?;
+    ensure!(
+        drill.is_right(&text(&to), "", &state)? == works,
+        "a copy of the archive restores differently"
+    );
+    drill.production.start_all("")
+}

@@ -1,0 +1,84 @@
+//! `cargo xtask drills`: runs seeded sequences of administrators' actions and accidents on real
+//! processes, through the public commands only.
+//!
+//! `actions` has the actions, and `model` checks after each of them that an operation gives the
+//! right data or stops, that OK means restorable, that the revision never falls, and that a restore
+//! has the users of its time. A seed fixes the actions, but not the timing of the processes.
+
+mod actions;
+mod model;
+
+use crate::compat::Generator;
+use anyhow::{Result, bail};
+use clap::Args;
+use model::Drill;
+use quorate_support::releases::{self, Release};
+use quorate_support::{cluster, shell, wait};
+use std::time::Duration;
+
+/// Options of `cargo xtask drills`.
+#[derive(Args)]
+pub struct Options {
+    /// The first seed.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Start further seeds until this many seconds have passed.
+    #[arg(long, default_value_t = 60)]
+    pub seconds: u64,
+    /// Run the binary of this release, instead of this tree's or QUORATE_BIN.
+    #[arg(long, value_name = "VERSION", value_parser = releases::parse)]
+    pub release: Option<Release>,
+    /// Continue with the next seed after a failure, and print only one line for it.
+    #[arg(long)]
+    pub keep_going: bool,
+}
+
+const ACTIONS_PER_SEED: usize = 8;
+
+pub fn run(options: &Options) -> Result<()> {
+    let program = match options.release {
+        Some(release) => release.program()?,
+        None => cluster::quorate()?.program,
+    };
+    let end = wait::now() + Duration::from_secs(options.seconds);
+    let (mut seed, mut failures) = (options.seed, 0);
+    loop {
+        let dir = shell::target().join(format!("drills/{seed}"));
+        drop(std::fs::remove_dir_all(&dir));
+        // Neighboring seeds must not start alike.
+        let random = Generator::new(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut drill = Drill::new(program.canonicalize()?, dir.clone(), random)?;
+        let result = drill.run(ACTIONS_PER_SEED);
+        let (actions, commands) = drill.end();
+        match result {
+            Ok(()) => std::fs::remove_dir_all(&dir)?,
+            Err(error) => {
+                failures += 1;
+                println!(
+                    "drills: seed {seed} fails after {}: {error:#}",
+                    actions.join(", ")
+                );
+                if !options.keep_going {
+                    println!("{}", commands.join("\n"));
+                    bail!(
+                        "seed {seed} has failed. Its files are in {}",
+                        shell::shown(&dir)
+                    );
+                }
+            }
+        }
+        seed += 1;
+        if wait::now() >= end {
+            break;
+        }
+    }
+    println!(
+        "drills: {} seeds from {}, {failures} failures",
+        seed - options.seed,
+        options.seed
+    );
+    if failures > 0 {
+        bail!("to see the commands of a seed, run it with --seed");
+    }
+    Ok(())
+}
