@@ -8,7 +8,7 @@ permissions:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
@@ -16,4 +16,4 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       # The end-to-end tests need root.
-      - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" QUORATE_CI_ALL=1 bash .ci/run

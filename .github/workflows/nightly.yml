@@ -21,6 +21,7 @@ jobs:
           - faults
           - differential go-client kubernetes-storage
           - fuzz
+          - drills
           - foreign
           - kube
           - console
