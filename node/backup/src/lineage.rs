@@ -314,7 +314,10 @@ impl Catalog {
         let corrections =
             origins.filter(|it| it.kind == Kind::Retimed && it.parent == Some(timeline.name));
         let corrected_ms = corrections.map(|it| it.unix_ms).min();
-        let mut steps = timeline.logs.windows(2).map(|it| (it[0].to, it[1].to));
+        // The logs before the first base may have expired.
+        let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
+        let first = start.map(|it| it.at).or(ends.clone().next());
+        let mut steps = first.into_iter().chain(ends.clone()).zip(ends);
         let wrong = steps.find(|(before, after)| {
             let is_jump = after.unix_ms.saturating_sub(before.unix_ms) > ALIVE_MS;
             let limit_ms = corrected_ms.filter(|_| is_jump).unwrap_or(u64::MAX);

@@ -235,6 +235,17 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
     run("backup wait")?;
     run("backup status")?;
     site.kill_all();
+    prune(&run, &archive)?;
+    ensure!(
+        keys(&format!("export --archive {archive}"))? == source,
+        "the new timeline has other keys"
+    );
+    println!("compat: backup and restore work on {}", bucket.name);
+    Ok(())
+}
+
+/// Deletes the first of two timelines and the kept snapshot.
+fn prune(run: &dyn Fn(&str) -> Result<String>, archive: &str) -> Result<()> {
     let list = || -> Result<Value> {
         Ok(serde_json::from_str(&run(&format!(
             "backup list {archive} -o json"
@@ -253,10 +264,5 @@ fn suite(program: &Path, dir: &Path, bucket: &Bucket<'_>) -> Result<()> {
         left["kept"] == json!([]) && left["timelines"][0]["origin"]["parent"] == first,
         "after pruning, the archive has {left}"
     );
-    ensure!(
-        keys(&format!("export --archive {archive}"))? == source,
-        "the new timeline has other keys"
-    );
-    println!("compat: backup and restore work on {}", bucket.name);
     Ok(())
 }

@@ -320,7 +320,7 @@ impl Drill {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "an accident lasts for some time")]
+/// Lets an accident last.
 pub fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }

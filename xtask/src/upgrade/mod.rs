@@ -160,8 +160,10 @@ fn check_old_binary_is_rejected(cluster: &mut Cluster, old: &Path, new: &Path) -
         cluster.log(0),
     );
     let log = &log[logged..];
+    // Versions 0.1.0 and 0.1.1 word it differently.
+    let names_cause = log.contains("newer version") || log.contains("has on-disk format");
     ensure!(
-        code == Some(4) && log.contains("newer version"),
+        code == Some(4) && names_cause,
         "the old binary exited with {code:?}:\n{log}"
     );
     println!(

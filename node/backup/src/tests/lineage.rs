@@ -132,6 +132,9 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
     assert_eq!(planned(&all, Target::Time(6000)), "1 [5, 5, 7]");
     let last_dated = catalog(&all).last_dated(&all[0], HOUR_MS);
     assert_eq!(last_dated, Some(point(5)));
+    let mut expired = all[0].clone();
+    expired.logs.drain(..2);
+    assert_eq!(catalog(&all).last_dated(&expired, HOUR_MS), Some(point(1)));
     start(&mut all, Kind::Retimed, Some(0), (8, 9));
     assert!(planned(&all, Target::Time(6000)).contains("clock was wrong"));
     assert_eq!(planned(&all, Target::Time(4000)), "1 [5]");
