@@ -298,8 +298,10 @@ impl Catalog {
         };
         let claim = |other: &Timeline| {
             let mut claim = self.claim(other);
-            // The cluster's previous leader may still be uploading what it had.
-            if origin.and_then(|it| it.continued()) == Some(other.name) {
+            // The cluster's previous leader may still be uploading what it had. After a forced
+            // recovery, any further log comes from the original cluster.
+            let is_continued = origin.and_then(|it| it.continued()) == Some(other.name);
+            if is_continued && own.has_same_writer(&other.name) {
                 claim.index = claim.index.max(now.position.index);
                 claim.unix_ms = claim.unix_ms.max(now.unix_ms + CLOCK_TOLERANCE_MS);
             }

@@ -82,6 +82,18 @@ fn a_continuation_is_the_successor_only_while_its_parent_is_not_written() {
 }
 
 #[test]
+fn a_recovered_cluster_claims_only_what_its_parent_has_written() {
+    let all = first();
+    let origin = all[0].origin.map(|it| Origin {
+        kind: Kind::Continued,
+        parent: Some(all[0].name),
+        ..it
+    });
+    let claimed = |epoch| catalog(&all).due_claims(name(2, epoch), origin, point(9))[0].index;
+    assert_eq!([claimed(1), claimed(2)], [9, 5]);
+}
+
+#[test]
 fn an_invalid_name_stops_a_restore_only_if_it_is_after_the_end() {
     let mut all = first();
     let folder = all[0].name.to_string();
