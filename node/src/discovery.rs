@@ -281,6 +281,25 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_lookup_and_an_absent_service_are_errors() {
+        let mut reply = Packet::new_reply(1);
+        let root = Name::new_with_labels(&[]);
+        let srv = RData::SRV(SRV {
+            priority: 0,
+            weight: 0,
+            port: 0,
+            target: root.clone(),
+        });
+        reply
+            .answers
+            .push(ResourceRecord::new(root, CLASS::IN, 60, srv));
+        let error = |reply: &Packet<'_>| listed_targets(reply).unwrap_err().to_string();
+        assert!(error(&reply).contains("means no service"));
+        *reply.rcode_mut() = RCODE::ServerFailure;
+        assert!(error(&reply).contains("responded with ServerFailure"));
+    }
+
+    #[test]
     fn a_member_without_a_record_founds_nothing() {
         assert!(found(3).unwrap_err().contains("add a record"));
     }

@@ -90,11 +90,7 @@ impl HttpService for Http {
             };
             HttpError::new(kind, io::Error::other(innermost(&error)))
         })?;
-        // Amazon S3 names the right region only in this header.
-        let region = response.headers().get("x-amz-bucket-region");
-        let region = region.filter(|_| response.status() == StatusCode::MOVED_PERMANENTLY);
-        if let Some(region) = region.and_then(|it| it.to_str().ok()) {
-            let why = format!("the bucket is in the region {region}. Set that as the region");
+        if let Some(why) = wrong_region(&response) {
             return Err(HttpError::new(
                 HttpErrorKind::Unknown,
                 io::Error::other(why),
@@ -103,6 +99,14 @@ impl HttpService for Http {
         let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))
     }
+}
+
+/// Amazon S3 names the right region only in a header of its redirect.
+pub(super) fn wrong_region<T>(response: &http::Response<T>) -> Option<String> {
+    let region = response.headers().get("x-amz-bucket-region")?;
+    let region = region.to_str().ok()?;
+    (response.status() == StatusCode::MOVED_PERMANENTLY)
+        .then(|| format!("the bucket is in the region {region}. Set that as the region"))
 }
 
 /// The outer errors say only which layer failed.

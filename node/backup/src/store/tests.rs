@@ -1,7 +1,7 @@
 //! Tests of the settings and credentials. They open no socket: requests go to a [`Recorder`].
 
 use super::bucket::Store;
-use super::http::is_metadata_host;
+use super::http::{is_metadata_host, wrong_region};
 use super::secrets::Secrets;
 use super::{Access, Credentials, Location, providers};
 use object_store::ClientOptions;
@@ -158,6 +158,16 @@ fn an_expired_session_token_counts_as_denied() {
         super::bucket::classify(&error),
         BucketError::Denied(_)
     ));
+}
+
+#[test]
+fn a_redirect_names_the_region_of_the_bucket() {
+    let problem = |status: u16| {
+        let response = http::Response::builder().header("x-amz-bucket-region", "eu-west-1");
+        wrong_region(&response.status(status).body(()).unwrap())
+    };
+    assert!(problem(301).unwrap().contains("in the region eu-west-1"));
+    assert_eq!(problem(200), None);
 }
 
 #[test]
