@@ -277,6 +277,14 @@ impl Node {
         self.finish(Turn::Stay, out);
     }
 
+    /// Reports that appends to `to` may have been lost with a connection. The leader then sends no
+    /// entries after that gap, which the peer would reject. The call is optional.
+    pub fn connection_lost(&mut self, to: MemberId) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.connection_lost(to);
+        }
+    }
+
     /// Ends a repair. Before the call the log must durably be that of a leader up to an entry which
     /// that leader has appended after this member was started, and the end of the repair must be
     /// durable too ([`crate::Repair`]).

@@ -152,6 +152,15 @@ impl Leader {
         peer.probe(held.next(), true);
     }
 
+    pub fn connection_lost(&mut self, to: MemberId) {
+        if let Some(peer) = self.peers.get_mut(&to)
+            && peer.flow == Flow::Replicate
+            && peer.awaits_answers()
+        {
+            peer.probe(peer.matched.next(), true);
+        }
+    }
+
     fn replicate(&mut self, common: &Common, to: MemberId, out: &mut Output) {
         if let Some(peer) = self.peers.get_mut(&to) {
             replicate(common, to, peer, out);

@@ -512,6 +512,10 @@ impl Cluster {
         self.with(id, |node, out| node.snapshot_sent(to, outcome, out));
     }
 
+    pub fn connection_lost(&mut self, id: MemberId, to: MemberId) {
+        self.with(id, |node, _| node.connection_lost(to));
+    }
+
     /// Takes the snapshot `id` wants to send to `to` there, at once.
     pub fn send_snapshot(&mut self, id: MemberId, to: MemberId, term: Term) -> bool {
         let (meta, data) = self.newest_snapshot(id);

@@ -167,3 +167,23 @@ fn late_acknowledgements_between_refusals_do_not_repeat_the_window() {
     }
     run.catch_up();
 }
+
+/// The member still acknowledges the appends that its old connection has delivered.
+#[test]
+fn entries_that_follow_a_lost_connection_are_sent_once() {
+    let mut run = Run::new();
+    run.cluster.member_mut(AWAY).disk_held = true;
+    run.cluster.propose(LEADER, &["x"]).unwrap();
+    run.settle(true);
+    run.cluster.cut.insert((LEADER, AWAY));
+    run.cluster.propose(LEADER, &["x"]).unwrap();
+    run.settle(true);
+    run.cluster.connection_lost(LEADER, AWAY);
+    run.cluster.cut.clear();
+    run.sent_bytes = 0;
+    run.cluster.propose(LEADER, &LACKING).unwrap();
+    run.cluster.member_mut(AWAY).disk_held = false;
+    run.settle(true);
+    run.catch_up();
+    assert_eq!(run.sent_bytes, 1 + LACKING.concat().len());
+}

@@ -477,6 +477,13 @@ impl Core {
     }
 
     pub fn set_connected(&mut self, connected: BTreeMap<u64, u64>) {
+        for lost in self
+            .connected
+            .keys()
+            .filter(|it| !connected.contains_key(it))
+        {
+            self.raft.connection_lost(MemberId(*lost));
+        }
         self.connected = connected;
     }
 
