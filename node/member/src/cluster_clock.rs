@@ -1,15 +1,14 @@
 //! Derives the time that a member trusts from its wall clock, its monotonic clock and its peers.
 //!
-//! A step of the wall clock is ignored until it has lasted for a while. A majority of the known
+//! A step back is ignored until it has lasted for a while. A step forward is usually right, as
+//! after a suspend, so it is ignored only while the peers contradict it. A majority of the known
 //! clocks overrules this member's for as long as they differ. The module reads no clock itself.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeMap;
 
-/// A step back is accepted after this long, and a peer's time is forgotten.
+/// A step that is in doubt is accepted after this long, and a peer's time is forgotten.
 const HOLD_MS: u64 = 60_000;
-/// A step forward is accepted sooner, because it is usually right, as after a suspend.
-const FORWARD_HOLD_MS: u64 = 15_000;
 
 /// The time as a member knows it, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,14 +16,15 @@ pub struct Reading {
     /// The trusted time, since 1970.
     pub unix_ms: u64,
     /// How far the wall clock is ahead of that. If it is trusted although no peer agrees, this is
-    /// how far it is ahead of the earliest peer.
+    /// how far it is ahead of the earliest peer, or of its own time before a recent step.
     pub skew_ms: i64,
     /// The trusted time, or the earliest peer's if that is earlier and no peer agrees.
     pub earliest_ms: u64,
     /// Whether a peer agrees, or the time has been steady for a minute. Only such a time may
     /// overrule a later timestamp in the stored data.
     pub is_settled: bool,
-    /// The time without the peers' influence, which is what they are told.
+    /// The time that the peers are told. It has no influence of theirs, and includes any step
+    /// forward, so that they can confirm their own.
     pub(crate) own_ms: u64,
     pub(crate) monotonic_ms: u64,
 }
@@ -36,6 +36,8 @@ pub struct ClusterClock {
     own: Option<(i64, u64)>,
     /// A different offset, and the monotonic time since which the wall clock has had it.
     step: Option<(i64, u64)>,
+    /// The value of `own` before a recent step, to which the wall clock may return without a wait.
+    earlier: Option<(i64, u64)>,
     /// The offset of each peer, and when it was measured.
     peers: BTreeMap<u64, (i64, u64)>,
 }
@@ -62,35 +64,53 @@ impl ClusterClock {
     /// Returns the trusted time for a reading of both clocks.
     pub fn read(&mut self, wall_ms: u64, now_ms: u64) -> Reading {
         let wall = offset(wall_ms, now_ms);
-        let (own, started_ms) = self.own.get_or_insert((wall, now_ms));
-        let step = self.step.filter(|(step, _)| agree(*step, wall));
-        let since_ms = step.map_or(now_ms, |(_, since_ms)| since_ms);
-        let hold_ms = if wall > *own {
-            FORWARD_HOLD_MS
-        } else {
-            HOLD_MS
-        };
-        if agree(*own, wall) {
-            (*own, self.step) = (wall, None);
-        } else if now_ms >= since_ms + hold_ms {
-            (*own, *started_ms, self.step) = (wall, since_ms, None);
-        } else {
-            self.step = Some((wall, since_ms));
-        }
-        let (own, is_steady) = (*own, self.step.is_none() && now_ms >= *started_ms + HOLD_MS);
         self.peers.retain(|_, (_, at_ms)| now_ms < *at_ms + HOLD_MS);
+        let (own, since_ms) = self.follow(wall, now_ms);
+        let is_steady = self.step.is_none() && now_ms >= since_ms + HOLD_MS;
+        self.earlier.take_if(|_| is_steady);
         let trusted = self.outvoted(own).unwrap_or(own);
-        let is_confirmed = self.offsets().any(|it| agree(it, trusted));
-        let rival = self.offsets().min().filter(|_| !is_confirmed);
+        let is_confirmed = self.has_peer_at(trusted);
+        let rivals = self.offsets().chain(self.earlier.map(|(it, _)| it));
+        let rival = rivals.min().filter(|_| !is_confirmed);
+        let compared = rival.filter(|_| wall == trusted).unwrap_or(trusted);
         let time = |offset: i64| now_ms.saturating_add_signed(offset);
         Reading {
             unix_ms: time(trusted),
-            skew_ms: wall.saturating_sub(rival.filter(|_| wall == trusted).unwrap_or(trusted)),
+            skew_ms: if agree(wall, compared) {
+                0
+            } else {
+                wall.saturating_sub(compared)
+            },
             earliest_ms: time(rival.map_or(trusted, |it| it.min(trusted))),
             is_settled: is_steady || is_confirmed,
-            own_ms: time(own),
+            own_ms: time(own.max(wall)),
             monotonic_ms: now_ms,
         }
+    }
+
+    /// Decides whether to accept the offset of the wall clock, and returns the new value of `own`.
+    fn follow(&mut self, wall: i64, now_ms: u64) -> (i64, u64) {
+        let (own, own_ms) = self.own.unwrap_or((wall, now_ms));
+        let step = self.step.take().filter(|(step, _)| agree(*step, wall));
+        let step_ms = step.map_or(now_ms, |(_, since_ms)| since_ms);
+        let is_in_doubt = || wall < own || self.has_peer_at(own) && !self.has_peer_at(wall);
+        let accepted = if agree(own, wall) {
+            (wall, own_ms)
+        } else if let Some((_, since_ms)) = self.earlier.filter(|(it, _)| agree(*it, wall)) {
+            self.earlier = None;
+            (wall, since_ms)
+        } else if now_ms < step_ms + HOLD_MS && is_in_doubt() {
+            self.step = Some((wall, step_ms));
+            (own, own_ms)
+        } else {
+            self.earlier.get_or_insert((own, own_ms));
+            (wall, step_ms)
+        };
+        *self.own.insert(accepted)
+    }
+
+    fn has_peer_at(&self, offset: i64) -> bool {
+        self.offsets().any(|it| agree(it, offset))
     }
 
     fn offsets(&self) -> impl Iterator<Item = i64> {
@@ -113,27 +133,57 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     #[test]
-    fn a_step_is_ignored_until_it_has_lasted() {
-        for (wrong, hold_ms) in [(NOON + HOUR, 15_000), (NOON - HOUR, 60_000)] {
-            let mut clock = ClusterClock::default();
-            let mut read = |wall, now_ms| clock.read(wall + now_ms, now_ms).unix_ms - now_ms;
-            assert_eq!(read(NOON, 0), NOON);
-            assert_eq!([read(wrong, 1000), read(wrong, hold_ms + 999)], [NOON; 2]);
-            assert_eq!(
-                read(NOON + 500, 61_000),
-                NOON + 500,
-                "a small one is followed"
-            );
-            assert_eq!(read(wrong, 62_000), NOON + 500, "the wait starts again");
-            assert_eq!(read(wrong, 62_000 + hold_ms), wrong);
-        }
+    fn a_step_back_is_ignored_until_it_has_lasted() {
+        let (mut clock, wrong) = (ClusterClock::default(), NOON - HOUR);
+        let mut read = |wall, now_ms| clock.read(wall + now_ms, now_ms).unix_ms - now_ms;
+        assert_eq!(read(NOON, 0), NOON);
+        assert_eq!([read(wrong, 1000), read(wrong, 60_999)], [NOON; 2]);
+        assert_eq!(
+            read(NOON + 500, 61_000),
+            NOON + 500,
+            "a small one is followed"
+        );
+        assert_eq!(read(wrong, 62_000), NOON + 500, "the wait starts again");
+        assert_eq!(read(wrong, 122_000), wrong);
+    }
+
+    #[test]
+    fn a_lone_member_follows_a_step_forward_and_its_return_immediately() {
+        let mut clock = ClusterClock::default();
+        let mut read = |wall, now_ms| {
+            let reading = clock.read(wall + now_ms, now_ms);
+            (
+                reading.unix_ms - now_ms,
+                reading.skew_ms,
+                reading.is_settled,
+            )
+        };
+        let (later, skew_ms) = (NOON + HOUR, HOUR.cast_signed());
+        assert_eq!(read(NOON, 0), (NOON, 0, false));
+        assert_eq!(read(later, 70_000), (later, skew_ms, false));
+        assert_eq!(read(NOON, 73_000), (NOON, 0, true));
+        assert_eq!(read(later, 80_000), (later, skew_ms, false));
+        assert_eq!(read(later, 140_000), (later, 0, true));
+        assert_eq!(read(NOON, 141_000), (later, -skew_ms, false));
+    }
+
+    #[test]
+    fn a_step_forward_waits_for_a_peer_that_has_it_too() {
+        let mut clock = ClusterClock::default();
+        clock.read(NOON, 0);
+        clock.hear(2, NOON, 0, 0);
+        let held = clock.read(NOON + HOUR, 0);
+        assert_eq!((held.unix_ms, held.own_ms), (NOON, NOON + HOUR));
+        clock.hear(2, NOON + HOUR, 0, 0);
+        let confirmed = clock.read(NOON + HOUR, 0);
+        assert_eq!((confirmed.unix_ms, confirmed.skew_ms), (NOON + HOUR, 0));
     }
 
     #[test]
     fn a_time_is_not_settled_while_the_wall_clock_contradicts_it() {
         let mut clock = ClusterClock::default();
         let mut is_settled = |wall, now_ms| clock.read(wall + now_ms, now_ms).is_settled;
-        assert!(!is_settled(NOON - HOUR, 0));
+        assert!(!is_settled(NOON + HOUR, 0));
         for now_ms in [55_000, 65_000, 70_000, 114_000] {
             assert!(!is_settled(NOON, now_ms), "{now_ms}");
         }
@@ -159,6 +209,7 @@ mod tests {
             (NOON, NOON + HOUR, HOUR.cast_signed())
         );
         assert!(outvoted.is_settled);
+        assert_eq!(clock.read(NOON + 1, 0).skew_ms, 0, "it has been corrected");
     }
 
     #[test]

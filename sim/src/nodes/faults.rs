@@ -171,7 +171,13 @@ fn jump_clock(world: &World, machine: &Machine, tape: &mut Tape) {
     if machine.status().is_none_or(|it| it.applied == 0) {
         return;
     }
-    let sign = if tape.chance(500) { 1 } else { -1 };
+    // A step forward is ignored only if a peer with the right time contradicts it.
+    let is_contradicted = machine.number == 0 && machine.has_settled_time();
+    let sign = if tape.chance(500) && is_contradicted {
+        1
+    } else {
+        -1
+    };
     let jump_ms = sign * 10_i64.pow(tape.between(4, 10) as u32);
     machine.note(&format!("has a clock that jumps by {jump_ms} ms"));
     machine.clock.jump_ms.store(jump_ms, Ordering::Relaxed);

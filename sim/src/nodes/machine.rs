@@ -445,6 +445,10 @@ impl Machine {
         Some(self.node()?.handle.status())
     }
 
+    pub fn has_settled_time(&self) -> bool {
+        self.node().is_some_and(|it| it.handle.time().is_settled)
+    }
+
     pub fn reader(&self) -> Option<Arc<Reader>> {
         self.node()?.handle.reader()
     }

@@ -85,6 +85,8 @@ fn clock_jump(drill: &mut Drill) -> Result<()> {
     if drill.random.below(2) == 0 {
         drill.write()?;
     }
+    // A member without peers follows a step forward.
+    drill.has_wrong_times |= drill.production.size() == 1 && seconds > 0;
     drill.production.shift_clock(member, 0)
 }
 

@@ -27,32 +27,70 @@ fn warning(sh: &Shell) -> String {
     sh.json("status")[0]["clock_warning"].to_string()
 }
 
+fn jumped_clocks(sh: &Shell) -> usize {
+    sh.json("status")
+        .to_string()
+        .matches("clock is off by")
+        .count()
+}
+
+/// Returns the arguments that read from the cluster, and from its archive.
+fn sources() -> [String; 2] {
+    [String::new(), format!("--archive {ARCHIVE}")]
+}
+
 #[test]
-fn a_brief_jump_of_the_clock_is_reported_and_changes_no_timestamp() {
+fn a_jump_of_any_one_clock_is_reported_and_changes_no_timestamp() {
     let mut sh = Shell::new();
-    let site = start(&mut sh, "a", 1, "");
+    let site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
-    site.shift_clock(0, YEAR_S).unwrap();
-    put(&sh, "a during");
-    assert!(warning(&sh).contains("clock is off by"), "{}", warning(&sh));
-    let during = moment();
-    site.shift_clock(0, 0).unwrap();
-    put(&sh, "a after");
-    let after = moment();
+    let mut times = Vec::new();
+    for (member, years) in (0..3).zip(1..) {
+        site.shift_clock(member, years * YEAR_S).unwrap();
+        wait_for("the warning", || jumped_clocks(&sh) == 1);
+        put(&sh, &format!("a {member}"));
+        times.push(moment());
+        site.shift_clock(member, 0).unwrap();
+        wait_for("the end of the warning", || jumped_clocks(&sh) == 0);
+    }
     put(&sh, "a last");
-    assert_eq!(warning(&sh), "null");
-    for (time, expected) in [(during, "a=during"), (after, "a=after")] {
-        assert_eq!(sh.pairs(&format!("--at {time}")), expected);
-        assert_eq!(
-            sh.pairs(&format!("--at {time} --archive {ARCHIVE}")),
-            expected
-        );
+    for (member, time) in times.iter().enumerate() {
+        for source in sources() {
+            assert_eq!(
+                sh.pairs(&format!("--at {time} {source}")),
+                format!("a={member}")
+            );
+        }
     }
     sh.fails("revert a --to 2999-01-01T00:00:00Z", "is in the future");
 }
 
 #[test]
-fn a_store_with_a_future_timestamp_rejects_only_the_times_before_its_next_write() {
+fn writes_after_a_correct_step_forward_have_the_new_time() {
+    for size in [1, 3] {
+        let mut sh = Shell::new();
+        let mut site = start(&mut sh, "a", size, "");
+        let shift = |site: &site::Site, seconds| {
+            (0..size).for_each(|member| site.shift_clock(member, seconds).unwrap());
+        };
+        site.kill_all();
+        shift(&site, -3600);
+        site.start_all("").unwrap();
+        put(&sh, "a good");
+        shift(&site, 0);
+        wait_for("the members to agree", || {
+            size == 1 || jumped_clocks(&sh) == 0
+        });
+        let time = moment();
+        put(&sh, "a bad");
+        for source in sources() {
+            assert_eq!(sh.pairs(&format!("--at {time} {source}")), "a=good");
+        }
+    }
+}
+
+#[test]
+fn a_future_timestamp_makes_only_the_times_until_the_next_write_unknown() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
@@ -76,7 +114,7 @@ fn a_store_with_a_future_timestamp_rejects_only_the_times_before_its_next_write(
     put(&sh, "a after");
     let after = moment();
     put(&sh, "a last");
-    for source in [String::new(), format!("--archive {ARCHIVE}")] {
+    for source in sources() {
         assert_eq!(sh.pairs(&format!("--at {before} {source}")), "a=before");
         sh.fails(&format!("export --at {during} {source}"), "clock was wrong");
         assert_eq!(sh.pairs(&format!("--at {after} {source}")), "a=after");
@@ -85,7 +123,7 @@ fn a_store_with_a_future_timestamp_rejects_only_the_times_before_its_next_write(
 }
 
 #[test]
-fn users_that_change_during_an_outage_are_restored_to_their_time_or_not_at_all() {
+fn users_from_an_outage_are_restored_to_their_time_or_not_at_all() {
     for level in [3, 4] {
         let mut sh = Shell::new();
         let _site = start(&mut sh, "a", 1, &format!("--max-feature-level={level}"));

@@ -67,11 +67,15 @@ impl Driver {
         ) {
             (false, 0) | (true, 1.. | ..0) => {}
             (true, 0) => tracing::info!("this machine's clock is trusted again"),
-            (false, _) => tracing::warn!(
-                skew_ms,
-                "this machine's clock has jumped or differs from the other members' clocks. \
-                 Synchronize the clocks with NTP"
-            ),
+            (false, _) => {
+                // The responses show whether the peers' clocks have jumped too.
+                self.next_ping_ms = 0;
+                tracing::warn!(
+                    skew_ms,
+                    "this machine's clock has jumped or differs from the other members' clocks. \
+                     Synchronize the clocks with NTP"
+                );
+            }
         }
         self.core.set_reading(reading);
     }
