@@ -13,7 +13,9 @@ use super::world::{Stage, World, sleep_ms};
 use crate::violation::{Violation, ensure};
 use quorate_backup::restore::{Destination, Restored, Standby, restore};
 use quorate_backup::upload::{Health, Report, Tuning};
-use quorate_backup::{Archive, Catalog, Error, Selector, Span, Target, TimelineName, verify};
+use quorate_backup::{
+    Archive, Catalog, Error, Selector, Span, Target, Timeline, TimelineName, verify,
+};
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::sim::{SimDisk, Tape};
 use quorate_base::env::{Bucket as _, Rng};
@@ -271,9 +273,7 @@ impl Backups {
         );
         copy_from(world, machine);
         let (mut standby, to) = self.standby.lock().take().expect("its thread has ended");
-        standby
-            .catch_up(&copy, &mut |_, _| Ok(()))
-            .map_err(failed("the standby's last poll"))?;
+        catch_up(&mut standby, &to, &copy).map_err(failed("the standby's last poll"))?;
         let promoted = standby.finish().map_err(failed("the promotion"))?;
         ensure(promoted.point.revision >= last, "archive-reaches", || {
             format!(
@@ -389,6 +389,26 @@ fn failed(what: impl Display) -> impl FnOnce(Error) -> Violation {
 fn destination(disk: &SimDisk, tape: &mut Tape) -> Destination {
     disk.set_capacity(64 << 20);
     Destination::new(disk.door(), "restored", tape.next_u64())
+}
+
+/// If the standby's timeline has expired, and so has its link to the current one, an administrator
+/// restarts the standby with a choice.
+fn catch_up(standby: &mut Standby, to: &Destination, archive: &Archive) -> Result<(), Error> {
+    let Err(error) = standby.catch_up(archive, &mut |_, _| Ok(())) else {
+        return Ok(());
+    };
+    let (catalog, own) = (
+        Catalog::read(archive)?,
+        standby.restored().and_then(|it| it.timeline),
+    );
+    let is_linked =
+        |it: &Timeline| Some(it.name) == own || it.origin.and_then(|it| it.parent) == own;
+    if catalog.timelines.iter().any(is_linked) || !error.to_string().contains("--timeline") {
+        return Err(error);
+    }
+    let choice = catalog.timelines.last().map(|it| it.name.to_string());
+    *standby = Standby::new(to.clone(), URL.to_owned(), choice);
+    standby.catch_up(archive, &mut |_, _| Ok(()))
 }
 
 /// The newest timeline must reach as far as any member reports.

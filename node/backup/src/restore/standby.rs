@@ -10,6 +10,7 @@ use crate::archive::Archive;
 use crate::branches;
 use crate::catalog::{self, Catalog, Timeline};
 use crate::error::Error;
+use crate::lineage::CHOOSE;
 use crate::names::TimelineName;
 use crate::plan::{self, Plan, Selector, Target};
 use quorate_member::{HISTORY_DIR, remove_tree};
@@ -270,7 +271,8 @@ impl Standby {
             let timeline = catalog.get(name).ok_or_else(|| {
                 let url = archive.url_of(&name.to_string());
                 Error::Target(format!(
-                    "{url} does not exist. Check the URL and the bucket"
+                    "{url} does not exist. Check the URL and the bucket. If it has expired, the \
+                     standby cannot tell which timeline continues it. {CHOOSE}"
                 ))
             })?;
             let timeline = Some(timeline).filter(|it| !it.bases.is_empty());
