@@ -149,8 +149,10 @@ pub async fn list(args: &ListArgs, printer: &Printer) -> Result<(), Failure> {
 }
 
 fn state(catalog: &Catalog, timeline: &Timeline) -> &'static str {
+    if catalog.is_replaced(timeline) {
+        return "replaced";
+    }
     match catalog.current().len() {
-        _ if catalog.is_replaced(timeline) => "replaced",
         1 => "current",
         _ => "competing",
     }

@@ -225,7 +225,7 @@ impl Catalog {
         line
     }
 
-    /// Returns the timeline in which the cluster that wrote `from` goes on. That is `from` itself
+    /// Returns the timeline in which the cluster that wrote `from` continues. That is `from` itself
     /// while it is current, and also if several of its continuations are.
     pub(crate) fn successor(&self, from: TimelineName) -> TimelineName {
         let line = self.continuations(from);

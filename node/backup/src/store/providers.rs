@@ -58,7 +58,7 @@ pub(super) fn directory(location: &Location) -> Result<(Arc<dyn ObjectStore>, Pa
     ))
 }
 
-/// The uploader and a restore retry for longer, and they report the failure meanwhile.
+/// The uploader and a restore retry for longer, and they report the failure while they do.
 fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: 3,

@@ -39,7 +39,7 @@ fn first() -> Vec<Timeline> {
 const COMPETING: &str = "competing histories";
 
 #[test]
-fn an_unrelated_cluster_competes_even_after_it_has_passed_the_old_revision() {
+fn an_unrelated_cluster_competes_even_with_a_higher_revision() {
     let mut all = first();
     start(&mut all, Kind::Created, None, (9, 20));
     assert!(planned(&all, Target::End).contains(COMPETING));
@@ -121,7 +121,7 @@ fn a_restore_replaces_its_relatives_until_one_of_them_writes_again() {
 }
 
 #[test]
-fn a_cluster_that_lacks_archived_writes_competes_and_one_without_a_base_is_not_skipped() {
+fn neither_a_diverged_timeline_nor_one_without_a_base_is_passed_over() {
     let mut all = first();
     start(&mut all, Kind::Diverged, Some(0), (2, 3));
     assert!(planned(&all, Target::End).contains(COMPETING));

@@ -236,7 +236,7 @@ fn a_restore_never_guesses() {
 }
 
 #[test]
-fn retention_deletes_only_its_own_history_and_only_what_both_clocks_call_old() {
+fn retention_deletes_only_own_objects_that_are_old_by_both_clocks() {
     let dir = tempfile::tempdir().unwrap();
     let archive = directory(&dir);
     let names = [name(1, 1), name(2, 1), name(3, 1)];
@@ -277,16 +277,52 @@ fn retention_deletes_only_its_own_history_and_only_what_both_clocks_call_old() {
         (at(10, 100).name(&own), 100, true),
     ];
     let path = |name: &str| dir.path().join("a").join(name);
-    for (name, hour, _) in &objects {
-        archive.put(name, "x".into()).unwrap();
-        let file = std::fs::File::open(path(name)).unwrap();
-        file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS))
-            .unwrap();
-    }
+    write_at_hours(&dir, &objects.clone().map(|(name, hour, _)| (name, hour)));
     let current = (names[2], &at(10, 100));
     let deleted = prune::expire(&archive, current, 10 * HOUR_MS, &mut |_, _| Ok(()));
     for (name, _, stays) in objects {
         assert_eq!(path(&name).exists(), stays, "{name}");
     }
     assert_eq!(deleted.unwrap(), 5);
+}
+
+#[test]
+fn retention_spares_the_original_cluster_right_after_a_forced_recovery() {
+    for (recovered_ms, expected) in [(100 * HOUR_MS - 60_000, 0), (50 * HOUR_MS, 3)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (archive, original) = (directory(&dir), name(1, 1));
+        let own = TimelineName {
+            epoch: 2,
+            ..name(2, 1)
+        };
+        let origin = Origin {
+            kind: Kind::Continued,
+            parent: Some(original),
+            revision: 1,
+            unix_ms: recovered_ms,
+        };
+        let claim = catalog(&[]).claim(&timeline(original, &[1, 2], &[]));
+        let (mut newest, folders) = (base(3), [original, own].map(|it| it.to_string()));
+        newest.at.unix_ms = 100 * HOUR_MS;
+        let objects = [
+            (base(1).name(&folders[0]), 1),
+            (base(2).name(&folders[0]), 2),
+            (base(2).part(&folders[0], 0), 2),
+            (origin.name(&folders[1]), 99),
+            (claim.name(&folders[1]), 99),
+            (newest.name(&folders[1]), 100),
+        ];
+        write_at_hours(&dir, &objects);
+        let deleted = prune::expire(&archive, (own, &newest), 10 * HOUR_MS, &mut |_, _| Ok(()));
+        assert_eq!(deleted.unwrap(), expected);
+    }
+}
+
+fn write_at_hours(dir: &tempfile::TempDir, objects: &[(String, u64)]) {
+    for (name, hour) in objects {
+        directory(dir).put(name, "x".into()).unwrap();
+        let file = std::fs::File::open(dir.path().join("a").join(name)).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS))
+            .unwrap();
+    }
 }

@@ -76,14 +76,14 @@ pub(super) fn upload_kept(
     Ok(base)
 }
 
-/// Applies the retention, if there is one. While the clock is in doubt, that waits for a later
-/// base.
+/// Applies the retention, if there is one, and extends it by the skew of the clock. If the time is
+/// not settled, that waits for a later base.
 pub(super) fn expire(shared: &Shared, archive: &Archive, timeline: TimelineName, base: &Base) {
     let time = shared.handle.time();
-    let is_trusted = time.is_settled && time.skew_ms == 0;
-    let Some(retention_ms) = shared.settings.retention_ms.filter(|_| is_trusted) else {
+    let Some(retention_ms) = shared.settings.retention_ms.filter(|_| time.is_settled) else {
         return;
     };
+    let retention_ms = retention_ms.saturating_add(time.skew_ms.unsigned_abs());
     let result = prune::expire(archive, (timeline, base), retention_ms, &mut |_, _| {
         shared.check_running()
     });

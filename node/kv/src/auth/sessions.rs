@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_timestamp_does_not_extend_a_token_and_a_replay_does_not_revive_one() {
+    fn neither_a_future_timestamp_nor_a_replay_extends_a_token() {
         let mut sessions = Sessions::default();
         sessions.add(login(1), 900_000, clock(0, 500));
         sessions.add(login(2), 400, clock(0, 500));
