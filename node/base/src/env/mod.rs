@@ -253,3 +253,13 @@ pub fn read_full(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<usi
     }
     Ok(done)
 }
+
+/// Resizes a buffer as `Vec::resize` does, which is slow for megabytes in a debug build.
+pub fn resize_zeroed(buffer: &mut Vec<u8>, len: usize) {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    buffer.truncate(len);
+    buffer.reserve(len - buffer.len());
+    while buffer.len() < len {
+        buffer.extend_from_slice(&ZEROS[..ZEROS.len().min(len - buffer.len())]);
+    }
+}

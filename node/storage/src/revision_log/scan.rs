@@ -5,7 +5,7 @@
 
 use super::frame::{self, ALIGN_BYTES, Header};
 use crate::error::Error;
-use quorate_base::env::{File, read_full};
+use quorate_base::env::{File, read_full, resize_zeroed};
 
 const READ_BYTES: usize = 1 << 20;
 
@@ -159,7 +159,7 @@ impl Scanner<'_> {
         let buffered = self.buffer_start..self.buffer_start + self.buffer.len() as u64;
         if offset < buffered.start || offset + len as u64 > buffered.end {
             let left = usize::try_from(self.limit - offset).unwrap_or(usize::MAX);
-            self.buffer.resize(len.max(READ_BYTES).min(left), 0);
+            resize_zeroed(&mut self.buffer, len.max(READ_BYTES).min(left));
             let read = read_full(self.segment.file, &mut self.buffer, offset);
             self.buffer
                 .truncate(read.map_err(Error::read(self.segment.path))?);

@@ -17,7 +17,7 @@ use crate::recovery::{
 };
 use crate::space::segment_bytes_max;
 use crate::twin::{self, Claim, Twin};
-use quorate_base::env::{Disk, OpenMode, read_full};
+use quorate_base::env::{Disk, OpenMode, read_full, resize_zeroed};
 use quorate_raft::{Entry, EntryId, HardState, SnapshotMeta, mark};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -172,7 +172,7 @@ fn read_segment(
     }
     let length = file.len().context("read", shown)?.min(u64::from(u32::MAX));
     bytes.clear();
-    bytes.resize(usize::try_from(length).unwrap_or(usize::MAX), 0);
+    resize_zeroed(bytes, usize::try_from(length).unwrap_or(usize::MAX));
     if read_full(&*file, bytes, 0).is_ok() {
         return Ok(());
     }

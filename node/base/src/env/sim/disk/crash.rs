@@ -2,6 +2,7 @@
 
 use super::{Change, Inode, SimDisk, State, sector_range};
 use crate::env::Rng;
+use crate::env::resize_zeroed;
 use crate::env::sim::tape::Tape;
 use std::collections::BTreeSet;
 
@@ -92,7 +93,7 @@ impl Inode {
         } else {
             old
         };
-        self.durable.resize(old.max(new), 0);
+        resize_zeroed(&mut self.durable, old.max(new));
         for sector in std::mem::take(&mut self.dirty) {
             let range = sector_range(sector, new);
             let (durable, pending) = (&mut self.durable[range.clone()], &self.pending[range]);

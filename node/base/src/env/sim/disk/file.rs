@@ -4,8 +4,8 @@
 //! independently.
 
 use super::{Fault, Inode, Loss, SECTOR_BYTES, SimDisk, State, failed, sector_range};
-use crate::env::File;
 use crate::env::sim::tape::Tape;
+use crate::env::{File, resize_zeroed};
 use std::io::{self, ErrorKind};
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ impl Inode {
     }
 
     pub(super) fn sync(&mut self) {
-        self.durable.resize(self.pending.len(), 0);
+        resize_zeroed(&mut self.durable, self.pending.len());
         for sector in std::mem::take(&mut self.dirty) {
             let range = sector_range(sector, self.pending.len());
             self.durable[range.clone()].copy_from_slice(&self.pending[range]);
@@ -34,7 +34,7 @@ impl Inode {
 
     /// The pages count as clean now, and hold either content.
     pub(super) fn fail_sync(&mut self, rng: &mut Tape) {
-        self.durable.resize(self.pending.len(), 0);
+        resize_zeroed(&mut self.durable, self.pending.len());
         for sector in std::mem::take(&mut self.dirty) {
             if rng.below(2) == 0 {
                 let range = sector_range(sector, self.pending.len());
@@ -57,7 +57,8 @@ impl Inode {
         const PIECE: usize = 64;
         let mut after = self.durable.clone();
         if loss == Loss::Torn {
-            after.resize(self.pending.len().max(after.len()), 0);
+            let length = self.pending.len().max(after.len());
+            resize_zeroed(&mut after, length);
             let pieces = self.pending.chunks(PIECE).enumerate();
             for (number, piece) in pieces.filter(|(number, _)| number % 2 == 1) {
                 after[number * PIECE..][..piece.len()].copy_from_slice(piece);
@@ -183,7 +184,7 @@ impl File for SimFile {
         let length = inode(&mut state, self.inode).pending.len();
         state.check_room(end.saturating_sub(length) as u64)?;
         let inode = inode(&mut state, self.inode);
-        inode.pending.resize(length.max(end), 0);
+        resize_zeroed(&mut inode.pending, length.max(end));
         inode.pending[offset..end].copy_from_slice(buf);
         inode.mark_dirty(offset, buf.len());
         operated?;
@@ -222,7 +223,7 @@ impl File for SimFile {
         if have < len {
             state.check_room((len - have) as u64)?;
             let inode = inode(&mut state, self.inode);
-            inode.pending.resize(len, 0);
+            resize_zeroed(&mut inode.pending, len);
             inode.mark_dirty(have, len - have);
         }
         Ok(())
@@ -234,7 +235,7 @@ impl File for SimFile {
         let len = usize::try_from(len).map_err(|_| ErrorKind::InvalidInput)?;
         let inode = inode(&mut state, self.inode);
         let have = inode.pending.len();
-        inode.pending.resize(len, 0);
+        resize_zeroed(&mut inode.pending, len);
         inode.mark_dirty(have.min(len), have.max(len) - have.min(len));
         Ok(())
     }
