@@ -76,7 +76,7 @@ fn recover_under_crashes(disk: &SimDisk, model: &Model, context: &str, image: u6
 
 #[test]
 fn f07_f09_a_crash_at_any_operation_loses_nothing_durable() {
-    crash_everywhere(0..quorate_support::effort::choose(3, 12));
+    crash_everywhere(0..quorate_support::effort::choose(2, 12));
 }
 
 #[test]

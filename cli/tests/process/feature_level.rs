@@ -1,12 +1,10 @@
 //! When the feature level of a running cluster rises, and which requests are then rejected.
 
-use super::harness::wait_for;
+use super::harness::{free_ports, wait_for};
 use crate::guard;
 use quorate_support::cluster::{Cluster, Server};
 use serde_json::Value;
 use std::process::Output;
-
-const BASE_PORT: u16 = 24_890;
 
 fn run(cluster: &Cluster, slot: usize, command: &str) -> Output {
     let line = format!(
@@ -37,7 +35,7 @@ fn the_level_rises_on_request_once_no_member_holds_it_back() {
         more: &["--max-feature-level=1"],
     };
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::start(&server, dir.path(), BASE_PORT).expect("it starts");
+    let mut cluster = Cluster::start(&server, dir.path(), free_ports()).expect("it starts");
     for slot in 0..2 {
         restart(&mut cluster, slot, "--max-feature-level=2");
         cluster.wait_healthy().expect("it serves");

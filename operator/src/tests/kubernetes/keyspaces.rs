@@ -142,7 +142,7 @@ async fn a_keyspace_is_created_and_deleted_despite_a_fault_at_any_write() {
         assert_eq!(clients(&around), None);
     };
     let counts = || (around.api.store().writes, around.group().calls);
-    let (before, stride) = (counts(), quorate_support::effort::choose(5, 1));
+    let (before, stride) = (counts(), quorate_support::effort::choose(4, 1));
     live().await;
     let (writes, calls) = (counts().0 - before.0, counts().1 - before.1);
     for (offset, fault) in (0..writes)

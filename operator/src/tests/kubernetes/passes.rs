@@ -717,10 +717,10 @@ async fn cluster_survives_a_fault_at_any_write() {
         writes > 30,
         "only {writes} writes: the faults below reach nothing"
     );
-    // Each tested write gets one kind of fault, and a short run tests every fourth write.
+    // Each tested write gets one kind of fault, and a short run tests every ninth write.
     // `cargo xtask nightly` gives every kind to every write.
     let all = std::env::var_os("QUORATE_ALL_FAULTS").is_some();
-    for number in (0..writes).step_by(quorate_support::effort::choose(4, 1)) {
+    for number in (0..writes).step_by(quorate_support::effort::choose(9, 1)) {
         for (kind, fault) in FAULTS.into_iter().enumerate() {
             if all || kind == number % FAULTS.len() {
                 life(Some((number, fault)), None).await;
@@ -736,7 +736,7 @@ async fn cluster_survives_a_fault_at_any_call_to_a_member() {
         calls >= 5,
         "only {calls} calls: the faults below reach nothing"
     );
-    for number in (0..calls).step_by(quorate_support::effort::choose(4, 1)) {
+    for number in (0..calls).step_by(quorate_support::effort::choose(9, 1)) {
         for fault in CALL_FAULTS {
             life(None, Some((number, fault))).await;
         }

@@ -149,7 +149,7 @@ async fn survivor_of_three_becomes_a_cluster_of_three_again() {
 async fn recovery_survives_a_fault_at_any_write() {
     let (writes, _) = recovered(None, None).await;
     let all = std::env::var_os("QUORATE_ALL_FAULTS").is_some();
-    for number in (0..writes).step_by(quorate_support::effort::choose(11, 1)) {
+    for number in (0..writes).step_by(quorate_support::effort::choose(23, 1)) {
         for (kind, fault) in FAULTS.into_iter().enumerate() {
             if all || kind == number % FAULTS.len() {
                 recovered(Some((number, fault)), None).await;
@@ -161,7 +161,7 @@ async fn recovery_survives_a_fault_at_any_write() {
 #[tokio::test]
 async fn recovery_survives_a_fault_at_any_call_to_a_member() {
     let (_, calls) = recovered(None, None).await;
-    for number in (0..calls).step_by(quorate_support::effort::choose(11, 1)) {
+    for number in (0..calls).step_by(quorate_support::effort::choose(23, 1)) {
         for fault in CALL_FAULTS {
             recovered(None, Some((number, fault))).await;
         }

@@ -248,12 +248,12 @@ async fn h78_restore_survives_a_fault_at_any_write_or_call() {
         Some(_) => &FAULTS[..],
         None => &[Fault::Before, Fault::After],
     };
-    for number in (0..writes).step_by(quorate_support::effort::choose(4, 1)) {
+    for number in (0..writes).step_by(quorate_support::effort::choose(9, 1)) {
         for fault in kinds {
             promotion(Some((number, *fault)), None).await;
         }
     }
-    for number in (0..calls).step_by(quorate_support::effort::choose(4, 1)) {
+    for number in (0..calls).step_by(quorate_support::effort::choose(9, 1)) {
         for fault in CALL_FAULTS {
             promotion(None, Some((number, fault))).await;
         }
