@@ -8,8 +8,8 @@ use quorate_support::{go, shell, wait};
 /// The version of the Go modules of Kubernetes 1.37.
 pub const KUBERNETES_MODULES: &str = "v0.37.4";
 
-/// All static checks; writes nothing.
-pub fn ci() -> Result<()> {
+/// Runs the static checks, and writes nothing. The short form leaves out the last two.
+pub fn ci(is_short: bool) -> Result<()> {
     stage("format", || {
         shell::run("cargo", &["fmt", "--all", "--check"])
     })?;
@@ -19,6 +19,9 @@ pub fn ci() -> Result<()> {
     stage("reference pages", || reference::run(true))?;
     stage("tidy", tidy::run)?;
     stage("clippy", || clippy(&["--workspace", "--all-targets"]))?;
+    if is_short {
+        return Ok(());
+    }
     // Without the features of the simulator, unused code and imports differ.
     stage("clippy, features that ship", || {
         clippy(&["--package", "quorate"])

@@ -53,7 +53,11 @@ enum Command {
     /// Runs every test that needs only this repository and Rust.
     Test,
     /// Runs the static checks: format, generated files, tidy, clippy and rustdoc.
-    Ci,
+    Ci {
+        /// Leaves out rustdoc, and clippy for the features that ship.
+        #[arg(long)]
+        short: bool,
+    },
     /// Runs the local quickstart with the features that ship, and compares its output.
     Quickstart,
     /// Checks dependencies for licenses, sources and banned crates.
@@ -180,7 +184,7 @@ fn install_tools() -> Result<()> {
 fn main() -> ExitCode {
     let result: Result<()> = match Cli::parse().command {
         Command::Test => test::run(),
-        Command::Ci => checks::ci(),
+        Command::Ci { short } => checks::ci(short),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Quickstart => quickstart::run(),
         Command::Deny => deny::run(),

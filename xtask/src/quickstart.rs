@@ -1,6 +1,7 @@
 //! `cargo xtask quickstart`: runs the local quickstart, and compares the output that it shows.
 //!
-//! The tests enable the simulator's features. This builds and runs the features that ship.
+//! The tests enable the simulator's features. This builds and runs the features that ship, unless
+//! `QUORATE_BIN` names a binary.
 //!
 //! The README's commands do not run a second time. Instead, each must also be in one of the two
 //! quickstarts. The end-to-end scenario `manual` runs the Kubernetes commands.
@@ -34,16 +35,21 @@ pub fn run() -> Result<()> {
     let steps = transcript::parse(&relocate(&read(LOCAL)?, &data))?;
     let (first, rest) = steps.split_first().context("the quickstart is empty")?;
     let command = &first.command;
-    let args = command.strip_prefix("cargo ");
-    let args = args.context("the quickstart must start with a cargo command")?;
+    let args = command.strip_prefix("cargo run -- ");
+    let args = args.context("the quickstart must start with `cargo run`")?;
     eprintln!("$ {command}");
-    let mut up = shell::command("cargo")
+    let (program, first) = match std::env::var("QUORATE_BIN") {
+        Ok(program) => (program, &[][..]),
+        Err(_) => ("cargo".to_owned(), &["run", "--"][..]),
+    };
+    let mut up = shell::command(&program)
+        .args(first)
         .args(args.split(' '))
         .arg(format!("--base-port={BASE_PORT}"))
         .arg(format!("--data-dir={}", data.display()))
         .stdin(Stdio::null())
         .spawn()
-        .context("cannot start cargo")?;
+        .with_context(|| format!("cannot start {program}"))?;
     let used = use_cluster(&mut up, rest);
     if up.try_wait()?.is_none() {
         // `cargo run` has replaced itself with the binary. This is the user's Ctrl-C.
