@@ -320,9 +320,13 @@ impl Catalog {
         let (start, ends) = (timeline.bases.first(), timeline.logs.iter().map(|it| it.to));
         let first = start.map(|it| it.at).or(ends.clone().next());
         let mut steps = first.into_iter().chain(ends.clone()).zip(ends);
+        // A large correction needs a jump as proof, since the later clock can be the wrong one.
+        let is_small = corrected_ms.is_some_and(|it| timeline.extent().1 <= it + ALIVE_MS);
         let wrong = steps.find(|(before, after)| {
             let is_jump = after.unix_ms.saturating_sub(before.unix_ms) > ALIVE_MS;
-            let limit_ms = corrected_ms.filter(|_| is_jump).unwrap_or(u64::MAX);
+            let limit_ms = corrected_ms
+                .filter(|_| is_jump || is_small)
+                .unwrap_or(u64::MAX);
             after.unix_ms.saturating_sub(CLOCK_TOLERANCE_MS) > limit_ms.min(now_ms)
         });
         wrong.map(|(before, _)| before)

@@ -64,6 +64,7 @@ impl<'a> Access<'a> {
             | Op::Auth(_)
             | Op::Alarm { .. }
             | Op::RaiseFeatureLevel(_)
+            | Op::CorrectTime
             | Op::BackupRecord(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,

@@ -91,6 +91,8 @@ pub enum Op {
     Member(MemberOp),
     /// Replaces [`Members::backup_record`](crate::Members::backup_record).
     BackupRecord(String),
+    /// Records that the last timestamp is ahead of this command's. It needs feature level 4.
+    CorrectTime,
     /// Raises the feature level. The leader proposes it when every member supports the level.
     RaiseFeatureLevel(FeatureLevel),
     /// Grants, renews, revokes or checkpoints leases.
@@ -189,6 +191,7 @@ impl Op {
             Self::Lease(LeaseOp::Revoke(_)) => OpKind::LeaseRevoke,
             Self::Noop
             | Self::BackupRecord(_)
+            | Self::CorrectTime
             | Self::RaiseFeatureLevel(_)
             | Self::Lease(_)
             | Self::Auth(_)
@@ -339,6 +342,7 @@ codec! {
         10 = Alarm { alarm, raised },
         11 = RaiseFeatureLevel(level),
         12 = Keyspace(op),
+        13 = CorrectTime,
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

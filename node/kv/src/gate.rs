@@ -36,9 +36,10 @@ pub enum Inadmissible {
     #[error("the command is a lease checkpoint, which only the leader may propose")]
     Checkpoint,
     /// Only the leader may raise the feature level, because it must check every member first.
-    /// Likewise, only the leader knows the state of the backup.
+    /// Likewise, only the leader knows the state of the backup, and the time.
     #[error(
-        "the command changes the feature level or the backup record, which only the leader may propose"
+        "the command changes the feature level, the backup record or the time, which only the \
+         leader may propose"
     )]
     FeatureLevel,
     /// A member publishes its own name and addresses only.
@@ -61,7 +62,9 @@ pub fn admit(command: &Arc<[u8]>, from: u64, bytes_max: usize) -> Result<u64, In
     };
     match &op {
         Op::Lease(LeaseOp::Checkpoint { .. }) => Err(Inadmissible::Checkpoint),
-        Op::RaiseFeatureLevel(_) | Op::BackupRecord(_) => Err(Inadmissible::FeatureLevel),
+        Op::RaiseFeatureLevel(_) | Op::BackupRecord(_) | Op::CorrectTime => {
+            Err(Inadmissible::FeatureLevel)
+        }
         Op::Noop
         | Op::Lease(_)
         | Op::Auth(_)

@@ -18,6 +18,8 @@ use std::ops::RangeInclusive;
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
 /// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
 pub(super) const TIME_ROW: &[u8] = b"time";
+/// The key of the row that holds the time at which a clock that was ahead had been corrected.
+pub(super) const CORRECTION_ROW: &[u8] = b"correction";
 
 /// Bits of a packed [`Made`] that name the author. The other 48 last for some thousand years.
 const AUTHOR_BITS: u32 = u16::BITS;
@@ -141,16 +143,21 @@ impl Timeline {
 
     /// Returns the latest revision that was written at or before `unix_ms`.
     pub(super) fn at(&self, unix_ms: u64, now_ms: u64) -> Result<i64, Uncertain> {
-        let covers = |it: &&Doubt| it.periods.iter().any(|it| it.contains(&unix_ms));
+        let after = self.writes.partition_point(|(made, _)| *made <= unix_ms);
+        let latest = after.checked_sub(1).map(|at| self.writes[at]);
+        let (latest_ms, latest) = latest.unwrap_or((0, FIRST_REVISION));
+        let covers = |it: &&Doubt| {
+            let [written, dated] = &it.periods;
+            // Once the later clock has dated a write in the second period, it overrules the other.
+            written.contains(&unix_ms) || dated.contains(&unix_ms) && !dated.contains(&latest_ms)
+        };
         let past = self.doubts.iter().find(covers).map(|it| it.revisions);
         let present = self.ahead_of(now_ms).map(|(_, doubt)| doubt);
         let present = present.filter(|it| unix_ms >= *it.periods[0].start());
         if let Some(revisions) = past.or(present.map(|it| it.revisions)) {
             return Err(revisions);
         }
-        let after = self.writes.partition_point(|(made, _)| *made <= unix_ms);
-        let latest = after.checked_sub(1).map(|at| self.writes[at].1);
-        Ok(latest.unwrap_or(FIRST_REVISION))
+        Ok(latest)
     }
 
     /// Forgets the times of revisions that cannot be read any more.
@@ -207,6 +214,19 @@ mod tests {
         let times = [10_000, 29_999, 30_000, 45_000, 900_000, 900_001];
         let found = times.map(|it| timeline.at(it, 1_000_000));
         assert_eq!(found, [Ok(2), uncertain, Ok(5), Ok(6), uncertain, Ok(6)]);
+    }
+
+    #[test]
+    fn two_wrong_timestamps_do_not_hide_the_correct_ones_between_them() {
+        let timeline = timeline(&[
+            (2, 1_000),
+            (3, 20_000),
+            (4, 900_000),
+            (5, 2_000),
+            (6, 30_000),
+        ]);
+        let found = [25_000, 35_000].map(|it| timeline.at(it, 40_000));
+        assert_eq!(found, [Err(Uncertain { first: 2, last: 4 }), Ok(6)]);
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::Compact(_)
         | Op::Member(_)
         | Op::RaiseFeatureLevel(_)
+        | Op::CorrectTime
         | Op::BackupRecord(_) => 0,
     }
 }
@@ -103,6 +104,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         Op::Lease(LeaseOp::Checkpoint { .. } | LeaseOp::Renew(_))
         | Op::Noop
         | Op::Member(_)
+        | Op::CorrectTime
         | Op::BackupRecord(_)
         | Op::RaiseFeatureLevel(_)
         | Op::Auth(_)

@@ -12,7 +12,7 @@ use super::journal::Journal;
 use super::keyspace::{self, Keyspace, Keyspaces};
 use super::leases::Leases;
 use super::membership::Members;
-use super::provenance::{Authors, Made, Timeline};
+use super::provenance::{Authors, CORRECTION_ROW, Made, Timeline};
 use super::state::{State, Tables};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
@@ -150,6 +150,10 @@ impl Rebuild {
         match (kind, key) {
             (MetaKind::Membership, MEMBERS_ROW) => {
                 self.members = Some(Bytes::copy_from_slice(bytes))
+            }
+            (MetaKind::Cluster, CORRECTION_ROW) => {
+                self.last_ms = bytes.try_into().map_or(self.last_ms, u64::from_le_bytes);
+                self.timeline.note(self.revision, self.last_ms);
             }
             // Each was written once, in the order of their numbers.
             (MetaKind::Author, _) => self.authors.push(Bytes::copy_from_slice(bytes)),

@@ -20,7 +20,7 @@ use super::error::{Error, Fatal};
 use super::keyspace::KeyspaceError;
 use super::leases::Lease;
 use super::membership::Members;
-use super::provenance::{Authors, Made, TIME_ROW};
+use super::provenance::{Authors, CORRECTION_ROW, Made, TIME_ROW};
 use super::quota::check_alarms;
 use super::reader::Reader;
 use super::rebuild::{self, MEMBERS_ROW};
@@ -361,6 +361,7 @@ impl Store {
         self.check_not_moving(&command.op).map_err(Error::from)?;
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
+            Op::CorrectTime => Ok((self.correct_time(command.stamp_ms), Response::Done)),
             Op::Alarm { alarm, raised } => {
                 let was_raised = self.set_alarm(*alarm, *raised);
                 Ok((self.revision(), Response::Alarm { was_raised }))
@@ -446,6 +447,19 @@ impl Store {
                 bytes: &command.stamp_ms.to_le_bytes(),
             });
         }
+    }
+
+    /// Puts the timestamps that are ahead of `now_ms` in doubt, and returns the revision.
+    fn correct_time(&mut self, now_ms: u64) -> i64 {
+        self.record(&Record::Meta {
+            kind: MetaKind::Cluster,
+            key: CORRECTION_ROW,
+            bytes: &now_ms.to_le_bytes(),
+        });
+        let state = &mut *self.shared.state.write();
+        state.made_ms = now_ms;
+        state.timeline.note(state.revision, now_ms);
+        state.revision
     }
 
     /// The number of an author, who is written down when he is new.

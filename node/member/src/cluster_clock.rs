@@ -1,8 +1,8 @@
 //! Derives the time that a member trusts from its wall clock, its monotonic clock and its peers.
 //!
 //! A step back is ignored until it has lasted for a while. A step forward is usually right, as
-//! after a suspend, so it is ignored only while the peers contradict it. A majority of the known
-//! clocks overrules this member's for as long as they differ. The module reads no clock itself.
+//! after a suspend, so it is followed if a peer has it too, or if there is no peer. A majority of
+//! the known clocks overrules this member's for as long as they differ. The module reads no clock.
 
 use quorate_kv::CLOCK_TOLERANCE_MS;
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ pub struct Reading {
 /// Every offset is a time since 1970 minus the monotonic time.
 #[derive(Debug, Default)]
 pub struct ClusterClock {
+    /// Whether a timestamp in the future is permanent, so that every step needs confirmation.
+    pub is_cautious: bool,
     /// The accepted offset of the wall clock, and the monotonic time since which it has had it.
     own: Option<(i64, u64)>,
     /// A different offset, and the monotonic time since which the wall clock has had it.
@@ -93,7 +95,8 @@ impl ClusterClock {
         let (own, own_ms) = self.own.unwrap_or((wall, now_ms));
         let step = self.step.take().filter(|(step, _)| agree(*step, wall));
         let step_ms = step.map_or(now_ms, |(_, since_ms)| since_ms);
-        let is_in_doubt = || wall < own || self.has_peer_at(own) && !self.has_peer_at(wall);
+        let needs_peer = self.is_cautious || !self.peers.is_empty();
+        let is_in_doubt = || wall < own || needs_peer && !self.has_peer_at(wall);
         let accepted = if agree(own, wall) {
             (wall, own_ms)
         } else if let Some((_, since_ms)) = self.earlier.filter(|(it, _)| agree(*it, wall)) {
@@ -165,6 +168,21 @@ mod tests {
         assert_eq!(read(later, 80_000), (later, skew_ms, false));
         assert_eq!(read(later, 140_000), (later, 0, true));
         assert_eq!(read(NOON, 141_000), (later, -skew_ms, false));
+    }
+
+    #[test]
+    fn a_cautious_member_ignores_a_step_forward_until_it_has_lasted() {
+        let mut clock = ClusterClock {
+            is_cautious: true,
+            ..ClusterClock::default()
+        };
+        let mut read = |wall, now_ms| clock.read(wall + now_ms, now_ms).unix_ms - now_ms;
+        let times = [
+            read(NOON, 0),
+            read(NOON + HOUR, 0),
+            read(NOON + HOUR, 60_000),
+        ];
+        assert_eq!(times, [NOON, NOON, NOON + HOUR]);
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl Standing {
             (0, 0) => None,
             (0, lead_s) => Some(format!(
                 "the last revision has a timestamp {lead_s} s in the future. If the clocks are \
-                 right, the next write corrects that, from feature level 4 on"
+                 right, the leader corrects that within a minute, from feature level 4 on"
             )),
             (skew_s, _) => Some(format!(
                 "its machine's clock is off by {skew_s} s, compared with the other members or with \

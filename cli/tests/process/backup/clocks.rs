@@ -90,7 +90,7 @@ fn writes_after_a_correct_step_forward_have_the_new_time() {
 }
 
 #[test]
-fn a_future_timestamp_makes_only_the_times_until_the_next_write_unknown() {
+fn a_future_timestamp_makes_only_the_times_until_its_correction_unknown() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 3, "");
     put(&sh, "a before");
@@ -105,12 +105,7 @@ fn a_future_timestamp_makes_only_the_times_until_the_next_write_unknown() {
     put(&sh, "a during");
     let during = moment();
     restart(&mut site, 0);
-    wait_for("the warning", || warning(&sh).contains("in the future"));
-    sh.fails(&format!("get a --at {during}"), "clock was wrong");
-    wait_for("a corrected timestamp", || {
-        sh.ok("put a after");
-        warning(&sh) == "null"
-    });
+    wait_for("the correction", || warning(&sh) == "null");
     put(&sh, "a after");
     let after = moment();
     put(&sh, "a last");
@@ -120,6 +115,45 @@ fn a_future_timestamp_makes_only_the_times_until_the_next_write_unknown() {
         assert_eq!(sh.pairs(&format!("--at {after} {source}")), "a=after");
     }
     assert_eq!(sh.pairs(&format!("--archive {ARCHIVE}")), "a=last");
+}
+
+#[test]
+fn a_future_timestamp_stays_in_doubt_after_the_real_time_has_passed_it() {
+    let mut sh = Shell::new();
+    let mut site = start(&mut sh, "a", 3, "");
+    put(&sh, "a before");
+    let shift = |site: &site::Site, seconds| {
+        (0..3).for_each(|member| site.shift_clock(member, seconds).unwrap());
+        wait_for("the members to agree", || jumped_clocks(&sh) == 0);
+    };
+    shift(&site, 300);
+    put(&sh, "a during");
+    let during = moment();
+    shift(&site, 0);
+    wait_for("the correction", || {
+        !sh.json("status").to_string().contains("in the future")
+    });
+    sh.ok("backup wait --new-base");
+    site.kill_all();
+    (0..3).for_each(|member| site.shift_clock(member, 600).unwrap());
+    site.start_all("").unwrap();
+    for source in sources() {
+        sh.fails(&format!("export --at {during} {source}"), "clock was wrong");
+    }
+}
+
+#[test]
+fn below_level_4_a_future_timestamp_is_reported() {
+    let mut sh = Shell::new();
+    let mut site = describe(&sh, "a", 1);
+    sh.endpoints = site.endpoints();
+    for seconds in [YEAR_S, 0] {
+        site.kill_all();
+        site.shift_clock(0, seconds).unwrap();
+        site.start_all("--max-feature-level=3").unwrap();
+        wait_for("a write", || sh.output("put a 1").status.success());
+    }
+    assert!(warning(&sh).contains("in the future"), "{}", warning(&sh));
 }
 
 #[test]

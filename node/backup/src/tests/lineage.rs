@@ -154,6 +154,15 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
 }
 
 #[test]
+fn a_small_correction_of_the_clock_is_remembered_after_the_time_has_passed() {
+    let mut all = first();
+    all[0].logs.push(log(5, 30));
+    start(&mut all, Kind::Retimed, Some(0), (8, 9));
+    assert!(planned(&all, Target::Time(6000)).contains("clock was wrong"));
+    assert_eq!(planned(&all, Target::Time(8500)), "8 [9]");
+}
+
+#[test]
 fn a_restore_passes_over_a_base_that_lacks_a_part() {
     let mut broken = timeline(name(1, 1), &[2], &[(1, 4), (4, 7)]);
     let folder = broken.name.to_string();

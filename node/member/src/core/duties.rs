@@ -1,14 +1,16 @@
 //! A member's periodic tasks.
 //!
 //! Every member publishes its name and addresses. The leader also promotes learners that were added
-//! to become voters. The tasks run on every tick and never read a clock.
+//! to become voters, and corrects the time. The tasks run on every tick and never read a clock.
 
 use crate::core::calls::{Origin, Requested};
 use crate::core::proposals::Waiter;
 use crate::core::{Core, PROMOTE_LAG_MAX};
 use crate::peer::{MemberChange, MemberRequest};
-use quorate_kv::{Caller, Command, MemberOp, Op, RequestId};
-use quorate_raft::LogIndex;
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::command::stamp;
+use quorate_kv::{CLOCK_TOLERANCE_MS, Caller, Command, MemberOp, Op, RequestId};
+use quorate_raft::{LogIndex, Term};
 use std::sync::Arc;
 
 /// The member's own proposals count from here. The counters of clients never get this far.
@@ -19,6 +21,8 @@ pub struct OwnProposals {
     last_counter: u64,
     /// The counter of the pending proposal that publishes this member's name and URLs.
     publishing: Option<u64>,
+    /// The term and the wrong timestamp for which a correction was last proposed.
+    corrected: Option<(Term, u64)>,
 }
 
 impl OwnProposals {
@@ -26,6 +30,7 @@ impl OwnProposals {
         Self {
             last_counter: OWN_COUNTERS | first_counter,
             publishing: None,
+            corrected: None,
         }
     }
 
@@ -68,6 +73,19 @@ impl Core {
                 },
                 since_ms: self.time.ms(),
             });
+        }
+    }
+
+    /// Records that the last timestamp is in the future, before the real time overtakes it.
+    pub(super) fn correct_time(&mut self) {
+        let (now_ms, last_ms) = (self.time.unix_ms(), self.store.last_change_ms());
+        let attempt = Some((self.raft.term(), last_ms));
+        let is_due = now_ms + CLOCK_TOLERANCE_MS < last_ms && self.own.corrected != attempt;
+        if is_due && self.leads() && self.store.feature_level() >= FeatureLevel::TIMESTAMPS {
+            let mut command = self.own_command(0, &Caller::NODE, Op::CorrectTime);
+            stamp(&mut command, now_ms);
+            let proposed = self.raft.propose(&mut vec![command], &mut self.out);
+            self.own.corrected = attempt.filter(|_| proposed.is_ok());
         }
     }
 

@@ -477,12 +477,10 @@ impl Core {
     }
 
     pub fn set_connected(&mut self, connected: BTreeMap<u64, u64>) {
-        for lost in self
-            .connected
-            .keys()
-            .filter(|it| !connected.contains_key(it))
-        {
-            self.raft.connection_lost(MemberId(*lost));
+        for member in self.members.iter() {
+            if !connected.contains_key(&member.id) {
+                self.raft.connection_lost(MemberId(member.id));
+            }
         }
         self.connected = connected;
     }
@@ -514,6 +512,7 @@ impl Core {
         self.promote_late_voter();
         self.undo_stalled_moves();
         self.propose_own();
+        self.correct_time();
         self.tick_leases();
         self.tick_comparison();
         self.maybe_release();

@@ -10,10 +10,11 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
 use quorate_base::env::locks::Mutex;
+use quorate_base::feature_level::FeatureLevel;
 use quorate_kv as kv;
 use quorate_storage::revision_log::{Hold, Verified};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// The way in, and what is shown to everybody.
@@ -62,6 +63,8 @@ impl Shared {
     /// Returns the time of day that this member trusts.
     pub fn read_time(&self) -> Reading {
         let mut time = self.time.lock();
+        let level = FeatureLevel(self.feature_level.load(Ordering::Relaxed));
+        time.is_cautious = level < FeatureLevel::TIMESTAMPS;
         time.read(self.clock.unix_ms(), self.now_ms())
     }
 
