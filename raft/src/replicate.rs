@@ -157,7 +157,7 @@ impl Leader {
             && peer.flow == Flow::Replicate
             && peer.awaits_answers()
         {
-            peer.probe(peer.matched.next(), true);
+            peer.probe(peer.next, true);
         }
     }
 

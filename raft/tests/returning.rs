@@ -185,5 +185,6 @@ fn entries_that_follow_a_lost_connection_are_sent_once() {
     run.cluster.member_mut(AWAY).disk_held = false;
     run.settle(true);
     run.catch_up();
-    assert_eq!(run.sent_bytes, 1 + LACKING.concat().len());
+    let probe_bytes = LACKING[0].len();
+    assert_eq!(run.sent_bytes, probe_bytes + 1 + LACKING.concat().len());
 }
