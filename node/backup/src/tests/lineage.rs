@@ -156,7 +156,9 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
 #[test]
 fn a_small_correction_of_the_clock_is_remembered_after_the_time_has_passed() {
     let mut all = first();
-    all[0].logs.push(log(5, 30));
+    let mut ahead = log(5, 7);
+    ahead.to.unix_ms = 30_000;
+    all[0].logs.push(ahead);
     start(&mut all, Kind::Retimed, Some(0), (8, 9));
     assert!(planned(&all, Target::Time(6000)).contains("clock was wrong"));
     assert_eq!(planned(&all, Target::Time(8500)), "8 [9]");
