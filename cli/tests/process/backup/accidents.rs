@@ -88,7 +88,7 @@ fn a_cluster_that_starts_empty_is_reported_and_never_chosen() {
 }
 
 #[test]
-fn a_restored_cluster_replaces_its_parent_unless_that_goes_on() {
+fn a_restored_cluster_replaces_its_parent_unless_that_continues() {
     let mut sh = Shell::new();
     let mut site = start(&mut sh, "a", 1, "");
     let parent = put(&sh, "a good");
@@ -268,4 +268,22 @@ fn a_standby_resumes_without_its_archive_and_is_promoted_into_a_link() {
     let standby = Standby::start(&sh, ARCHIVE, "data");
     assert_eq!(standby.force("Cannot catch up")["keys"], 1);
     assert!(sh.path("volume/identity").exists() && !sh.path("volume/restoring").exists());
+}
+
+#[test]
+fn a_standby_whose_timeline_is_gone_keeps_its_data_until_another_is_chosen() {
+    let mut sh = Shell::new();
+    let site = start(&mut sh, "a", 1, "");
+    put(&sh, "a old");
+    drop(site);
+    for dir in ["kept", "moved"] {
+        drop(Standby::start(&sh, ARCHIVE, dir));
+    }
+    fs::remove_dir_all(sh.path(ARCHIVE)).unwrap();
+    let _site = start(&mut sh, "b", 1, "");
+    put(&sh, "b new");
+    let chosen = format!("{ARCHIVE} --timeline {}", put(&sh, "c new"));
+    let kept = Standby::start(&sh, ARCHIVE, "kept").force("If it has expired");
+    let moved = Standby::start(&sh, &chosen, "moved").end("USR1").unwrap();
+    assert_eq!([&kept["keys"], &moved["keys"]], [1, 2]);
 }

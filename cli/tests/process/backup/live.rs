@@ -38,7 +38,7 @@ impl Standby {
     }
 
     /// Sends a signal, and returns the output if the command then succeeds.
-    fn end(mut self, signal: &str) -> Option<Value> {
+    pub fn end(mut self, signal: &str) -> Option<Value> {
         shell::signal(self.0.id(), signal).expect("it runs");
         let printed = serde_json::from_reader(self.0.stdout.take().expect("a pipe"));
         let status = self.0.wait().expect("it is our child");
