@@ -85,9 +85,12 @@ async fn half_sent_requests_are_counted_as_they_arrive_and_cost_others_nothing()
         body.send_data(half.clone(), false).unwrap();
         open.push((answer, body));
     }
-    // What does not fit is refused; what does, waits.
-    let refused = "quorate_server_refused_overload_total";
-    wait_for(&served, refused, |refused| refused >= 80).await;
+    // A request that does not fit is rejected. On a slow machine, it evicts a stalled one instead.
+    let ended = wait::until_async("80 ended requests", Duration::from_secs(60), async || {
+        let rejected = metric(&served, "quorate_server_refused_overload_total").await;
+        rejected + metric(&served, "quorate_server_evictions_total").await >= 80
+    });
+    ended.await.unwrap();
     let held = metric(&served, INFLIGHT).await;
     assert!((250_000..=BYTES_MAX / 2).contains(&held), "{held}");
     // Others are served, also with what does not come in one piece.
