@@ -72,6 +72,8 @@ impl TestCluster {
         for slot in 0..len {
             cluster.kill(slot);
             cluster.slots[slot].config.election_ms = 3_600_000;
+            // A vote must be synced within two heartbeats, or a rival campaign needs the timeout.
+            cluster.slots[slot].config.heartbeat_ms = 250;
             cluster.start(slot);
         }
         let mut cluster = cluster.bootstrap();
