@@ -9,8 +9,8 @@ use quorate_backup::restore::{self, BUMP_DEFAULT, Restored};
 use quorate_backup::{Opener, Scratch};
 use quorate_node::snapshot::{BUMP_MAX, Snapshot, Staging, Summary};
 use quorate_node::{NodeConfig, flags};
+use ring::digest::{Context, SHA256};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use std::error::Error;
 use std::fs::File;
 use std::io::Write;
@@ -385,7 +385,7 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     // The last piece is the digest of the others. Checked as they come: reading gigabytes once
     // more would take a core from a member on the same host.
-    let (mut digest, mut last, mut unsynced_bytes) = (Sha256::new(), Default::default(), 0);
+    let (mut digest, mut last, mut unsynced_bytes) = (Context::new(&SHA256), Vec::new().into(), 0);
     let mut bar = None;
     loop {
         let piece = tokio::select! {
@@ -399,13 +399,13 @@ async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
         bar.get_or_insert_with(|| progress::bytes("Saving", total))
             .inc(bytes);
         unsynced_bytes += piece.blob.len();
-        digest.update(std::mem::replace(&mut last, piece.blob));
+        digest.update(&std::mem::replace(&mut last, piece.blob));
         if unsynced_bytes >= UNSYNCED_BYTES_MAX {
             part.as_file().sync_data()?;
             unsynced_bytes = 0;
         }
     }
-    if last != digest.finalize()[..] {
+    if last != digest.finish().as_ref() {
         return Err("not saved: the received data does not match its checksum. Try again.".into());
     }
     part.as_file().sync_all()?;

@@ -10,7 +10,7 @@
 use crate::keys::Keys;
 use quorate_base::codec::u64_at;
 use ring::aead::{Aad, Nonce};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 const MAGIC: [u8; 8] = *b"QRBACKUP";
 /// The version of the archive format, which includes the names.
@@ -119,6 +119,11 @@ fn bound(name: &str, header: &[u8]) -> Aad<Vec<u8>> {
 }
 
 fn checksum(name: &str, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let digest = Sha256::new().chain_update(name).chain_update([0]);
-    digest.chain_update(content).finalize().into()
+    let mut digest = Context::new(&SHA256);
+    for part in [name.as_bytes(), &[0], content] {
+        digest.update(part);
+    }
+    let mut checksum = [0; CHECKSUM_BYTES];
+    checksum.copy_from_slice(digest.finish().as_ref());
+    checksum
 }

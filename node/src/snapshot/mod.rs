@@ -19,7 +19,7 @@ use quorate_base::env::real::RealDisk;
 use quorate_kv::{Import, Revision, Store};
 use quorate_member::HISTORY_DIR;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::Path;
@@ -68,11 +68,11 @@ impl Snapshot {
         } else {
             bytes
         });
-        let (mut digest, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+        let (mut digest, mut buffer) = (Context::new(&SHA256), vec![0; 1 << 20]);
         while let count @ 1.. = payload.read(&mut buffer)? {
             digest.update(&buffer[..count]);
         }
-        let digest = digest.finalize().to_vec();
+        let digest = digest.finish().as_ref().to_vec();
         if has_checksum {
             let stored = &mut buffer[..digest.len()];
             file.read_exact(stored)?;

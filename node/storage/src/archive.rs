@@ -10,7 +10,7 @@ use super::revision_log::{MANIFEST_BYTES_MAX, Options, Snapshot, SnapshotReceive
 use crate::error::Error;
 use bytes::Bytes;
 use quorate_base::env::Disk;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::io::Read;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub struct Archive {
     next_chunk: u32,
     remaining_bytes: u64,
     /// `None` once it has been handed out.
-    digest: Option<Sha256>,
+    digest: Option<Context>,
 }
 
 impl Archive {
@@ -41,7 +41,7 @@ impl Archive {
             head: Some(head.into()),
             next_chunk: 0,
             remaining_bytes: bytes.next_multiple_of(ARCHIVE_ALIGN_BYTES),
-            digest: Some(Sha256::new()),
+            digest: Some(Context::new(&SHA256)),
         }
     }
 
@@ -58,7 +58,10 @@ impl Archive {
     /// Reads from the disk. The last piece is the digest.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(digest) = self.digest.as_mut().filter(|_| self.remaining_bytes > 0) else {
-            return Ok(self.digest.take().map(|it| it.finalize().to_vec().into()));
+            return Ok(self
+                .digest
+                .take()
+                .map(|it| it.finish().as_ref().to_vec().into()));
         };
         let piece = if let Some(head) = self.head.take() {
             head

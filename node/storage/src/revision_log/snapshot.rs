@@ -21,7 +21,7 @@ use bytes::Bytes;
 use quorate_base::checksum::crc32c;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::{Disk, File, OpenMode, read_full};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 use std::fmt;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl Contents {
         for sum in self.files.iter().flat_map(|file| &file.sums) {
             out.extend_from_slice(&sum.to_le_bytes());
         }
-        let digest = Sha256::digest(&out);
+        let digest = digest::digest(&SHA256, &out).as_ref().to_vec();
         out.extend_from_slice(&digest);
         out
     }
@@ -106,7 +106,7 @@ impl Contents {
             .checked_sub(DIGEST_BYTES)
             .filter(|len| *len >= FIXED_BYTES);
         let (body, digest) = bytes.split_at(body.ok_or_else(damaged)?);
-        if body[..8] != MAGIC || Sha256::digest(body)[..] != *digest {
+        if body[..8] != MAGIC || digest::digest(&SHA256, body).as_ref() != digest {
             return Err(damaged());
         }
         if body[8..10] != FORMAT.to_le_bytes() || u32_at(body, 16) as usize != CHUNK_BYTES {
