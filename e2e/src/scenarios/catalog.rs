@@ -290,18 +290,17 @@ pub const LONG: &[Scenario] = &[
 pub const PORTABLE: &[&str] = &["crd", "examples", "cel", "image", "install"];
 
 /// The scenarios that are in every rotation.
-const ALWAYS: &[&str] = &[
-    "crd", "examples", "image", "install", "scale", "harm", "manual",
-];
+const ALWAYS: &[&str] = &["crd", "examples", "image", "install"];
 
-/// Three of four rotations add one of these groups.
-const SHORT_GROUPS: [&[&str]; 3] = [
+/// Four of five rotations add one of these groups.
+const SHORT_GROUPS: [&[&str]; 4] = [
+    &["scale", "harm", "manual"],
     &["cel", "tls", "changes", "volumes"],
     &["users", "keyspaces", "plugin", "upgrade", "leave"],
     &["recover", "production", "kills", "retain", "ends"],
 ];
 
-/// Every fourth rotation adds one of these groups.
+/// Every fifth rotation adds one of these groups.
 const LONG_GROUPS: [&[&str]; 9] = [
     &["tells", "mishaps", "blind"],
     &["switch", "two", "full", "objects"],
@@ -349,7 +348,7 @@ mod tests {
         assert_eq!(BTreeSet::from_iter(scheduled), existing);
         for scenario in all() {
             let runs =
-                (0..4 * LONG_GROUPS.len()).any(|rotation| is_in_rotation(scenario, rotation));
+                (0..5 * LONG_GROUPS.len()).any(|rotation| is_in_rotation(scenario, rotation));
             assert_eq!(runs, !NIGHTLY.contains(&scenario.name), "{}", scenario.name);
         }
         assert!(PORTABLE.iter().all(|name| existing.contains(name)));
