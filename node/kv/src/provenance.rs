@@ -18,7 +18,8 @@ use std::ops::RangeInclusive;
 pub const CLOCK_TOLERANCE_MS: u64 = 2000;
 /// The key of the row that follows a change of users, roles or keyspaces, and holds its time.
 pub(super) const TIME_ROW: &[u8] = b"time";
-/// The key of the row that holds the time at which a clock that was ahead had been corrected.
+/// Starts the key of a row that holds the time at which a clock that was ahead had been corrected.
+/// The revision follows, so that a rewritten segment keeps every correction.
 pub(super) const CORRECTION_ROW: &[u8] = b"correction";
 
 /// Bits of a packed [`Made`] that name the author. The other 48 last for some thousand years.

@@ -151,8 +151,8 @@ impl Rebuild {
             (MetaKind::Membership, MEMBERS_ROW) => {
                 self.members = Some(Bytes::copy_from_slice(bytes))
             }
-            (MetaKind::Cluster, CORRECTION_ROW) => {
-                self.last_ms = bytes.try_into().map_or(self.last_ms, u64::from_le_bytes);
+            (MetaKind::Cluster, _) if key.starts_with(CORRECTION_ROW) => {
+                self.last_ms = u64::from_le_bytes(decode_row(bytes)?);
                 self.timeline.note(self.revision, self.last_ms);
             }
             // Each was written once, in the order of their numbers.

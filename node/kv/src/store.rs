@@ -453,7 +453,7 @@ impl Store {
     fn correct_time(&mut self, now_ms: u64) -> i64 {
         self.record(&Record::Meta {
             kind: MetaKind::Cluster,
-            key: CORRECTION_ROW,
+            key: &[CORRECTION_ROW, &self.revision().to_be_bytes()].concat(),
             bytes: &now_ms.to_le_bytes(),
         });
         let state = &mut *self.shared.state.write();

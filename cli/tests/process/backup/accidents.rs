@@ -271,7 +271,7 @@ fn a_standby_resumes_without_its_archive_and_is_promoted_into_a_link() {
 }
 
 #[test]
-fn a_standby_whose_timeline_is_gone_keeps_its_data_until_another_is_chosen() {
+fn a_standby_without_a_timeline_keeps_its_data_until_one_is_chosen() {
     let mut sh = Shell::new();
     let site = start(&mut sh, "a", 1, "");
     put(&sh, "a old");

@@ -154,7 +154,7 @@ fn times_after_a_jump_of_the_clock_come_from_the_records_or_are_rejected() {
 }
 
 #[test]
-fn a_small_correction_of_the_clock_is_remembered_after_the_time_has_passed() {
+fn a_small_clock_correction_is_remembered_after_the_time_has_passed() {
     let mut all = first();
     let mut ahead = log(5, 7);
     ahead.to.unix_ms = 30_000;

@@ -81,12 +81,17 @@ impl Core {
         let (now_ms, last_ms) = (self.time.unix_ms(), self.store.last_change_ms());
         let attempt = Some((self.raft.term(), last_ms));
         let is_due = now_ms + CLOCK_TOLERANCE_MS < last_ms && self.own.corrected != attempt;
-        if is_due && self.leads() && self.store.feature_level() >= FeatureLevel::TIMESTAMPS {
-            let mut command = self.own_command(0, &Caller::NODE, Op::CorrectTime);
-            stamp(&mut command, now_ms);
-            let proposed = self.raft.propose(&mut vec![command], &mut self.out);
-            self.own.corrected = attempt.filter(|_| proposed.is_ok());
+        let is_supported = self.store.feature_level() >= FeatureLevel::TIMESTAMPS;
+        if is_due && is_supported && self.leads() && self.append_own(Op::CorrectTime) {
+            self.own.corrected = attempt;
         }
+    }
+
+    /// Appends a command on the leader, without queueing or forwarding it. Returns whether it did.
+    pub(super) fn append_own(&mut self, op: Op) -> bool {
+        let mut command = self.own_command(0, &Caller::NODE, op);
+        stamp(&mut command, self.time.unix_ms());
+        !self.stopping && self.raft.propose(&mut vec![command], &mut self.out).is_ok()
     }
 
     /// What the node itself has to say through the log: this member's name and client URLs.

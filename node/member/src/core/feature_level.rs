@@ -11,8 +11,7 @@ use crate::core::input::AdminReply;
 use crate::peer::{Capabilities, PeerMessage};
 use crate::types::{AdminError, RequestError, Versions};
 use quorate_base::feature_level::FeatureLevel;
-use quorate_kv::command::stamp;
-use quorate_kv::{Caller, Op};
+use quorate_kv::Op;
 use quorate_raft::{Term, mark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -214,7 +213,7 @@ impl Core {
 
     fn propose_feature_level(&mut self, level: FeatureLevel) {
         let attempt = Some((self.raft.term(), level));
-        if self.levels.proposed == attempt || self.stopping {
+        if self.levels.proposed == attempt {
             return;
         }
         // A member that is down may come back with an older version.
@@ -232,10 +231,8 @@ impl Core {
         {
             return;
         }
-        let mut command = self.own_command(0, &Caller::NODE, Op::RaiseFeatureLevel(level));
-        stamp(&mut command, self.time.unix_ms());
         // After an error, the next tick tries again.
-        if self.raft.propose(&mut vec![command], &mut self.out).is_ok() {
+        if self.append_own(Op::RaiseFeatureLevel(level)) {
             mark!("feature level: proposed");
             self.levels.proposed = attempt;
         }
