@@ -222,6 +222,18 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} will reach its quota within four hours.
           description: At the current growth rate, the data size will be {{ $value | humanize1024 }}B in four hours. Compact the history, delete keys or raise the quota.
           runbook_url: docs/runbook.md#quoratequotanearlyused
+      - alert: QuorateMemoryNearlyUsed
+        expr: |
+          max by (namespace, cluster) (
+            quorate_memory_state_bytes{job="quorate-member"} / quorate_memory_state_limit_bytes{job="quorate-member"}
+          ) > 0.9
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: The keys and leases of {{ $labels.namespace }}/{{ $labels.cluster }} use {{ $value | humanizePercentage }} of their memory.
+          description: At 100%, writes are rejected with NOSPACE. Raise the memory limit, or delete keys or leases and compact.
+          runbook_url: docs/runbook.md#quoratememorynearlyused
       - alert: QuorateVolumeFull
         expr: |
           quorate_volume_free_bytes{job="quorate-member"}

@@ -38,6 +38,7 @@ mod server;
 mod service;
 mod settings;
 pub mod snapshot;
+mod watchdog;
 
 pub use config::NodeConfig;
 pub use error::RunError;
@@ -56,7 +57,7 @@ use quorate_member::auto_compaction::{self, AutoCompactor};
 use quorate_member::metrics::Metrics;
 use quorate_member::tls;
 use quorate_member::transport::{Dialer, PeerPort};
-use quorate_member::{Running, WAL_DIR};
+use quorate_member::{Limits, Running, WAL_DIR};
 use quorate_storage::format;
 use quorate_storage::inspect::Report;
 use service::{Client, Service};
@@ -87,8 +88,8 @@ pub mod sim {
     };
     pub use crate::server::grpc::txn_wire::decode as decode_txn;
     pub use crate::service::{
-        Call, Check, Code, Config, Password, Probe, Service, Status, Watch, WatchPayload,
-        WatchResponse, errors,
+        Call, Check, Code, Config, Lists, Password, Piece, Probe, Service, Status, Watch,
+        WatchPayload, WatchResponse, errors,
     };
     pub use crate::settings::Settings;
 }
@@ -122,12 +123,12 @@ impl Node {
     /// # Errors
     /// The same as for [`Node::start`].
     pub fn start_with(options: NodeOptions) -> Result<Self, RunError> {
-        let NodeOptions { mut config } = options;
+        let (limits, mut config) = (options.limits(), options.config);
         let descriptors = raise_descriptor_limit();
         let metrics = Arc::new(Metrics::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let tls = tls::Ports::open(&config.tls, &clock, &metrics.tls)?;
-        let mut service_config = service_config(&config)?;
+        let mut service_config = service_config(&config, limits)?;
         let settings = Settings::open(
             config.hot.clone(),
             config.settings_file.clone(),
@@ -154,7 +155,7 @@ impl Node {
             clock: Arc::clone(&clock),
             rng: Box::new(rng),
         };
-        let member = Running::start(&config, environment, peers, Arc::clone(&metrics))?;
+        let member = Running::start(&config, limits, environment, peers, Arc::clone(&metrics))?;
         disk.link_outlier().map_err(RunError::WalDir)?;
         data_dir::restrict(&config.data_dir);
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
@@ -170,7 +171,8 @@ impl Node {
             metrics,
             settings,
         );
-        let server_config = server::Config::of(&config, descriptors);
+        let mut server_config = server::Config::of(&config, descriptors);
+        server_config.connections_max = server_config.connections_max.min(limits.connections);
         let server = server::serve(server_config, Arc::clone(&service), tls, &shutdown)
             .inspect_err(|_| backups.abort())?;
         let compactor = AutoCompactor::new(auto_compaction, member.handle(), clock)
@@ -261,7 +263,11 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
     // Only through the admin service could its directory become that of another member.
     let ends_when_removed = options.config.listen_admin.is_none();
-    let mut node = Node::start_with(options)?;
+    let disk_timeout_ms = options.disk_timeout_ms;
+    // This order lets the watchdog outlive the node, whose end can wait for the disk.
+    let (_watchdog, mut node);
+    node = Node::start_with(options)?;
+    _watchdog = watchdog::start(node.member.handle(), disk_timeout_ms).map_err(RunError::Thread)?;
     tracing::info!(
         clients = ?node.client_addrs(),
         peers = ?node.peer_addrs(),
@@ -304,7 +310,7 @@ pub fn inspect(data_dir: &Path) -> Result<Report, impl std::error::Error + use<>
     }
 }
 
-fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
+fn service_config(config: &NodeConfig, limits: Limits) -> Result<service::Config, RunError> {
     let mut client_port = config.tls.client.iter();
     if !config.certificates_are_users && client_port.any(|it| it.trusted_ca_file.is_some()) {
         tracing::warn!(
@@ -319,7 +325,7 @@ fn service_config(config: &NodeConfig) -> Result<service::Config, RunError> {
     };
     Ok(service::Config {
         jwt,
-        ..service::Config::of(config)
+        ..service::Config::of(config, limits)
     })
 }
 

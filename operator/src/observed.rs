@@ -311,6 +311,8 @@ pub struct NodeView {
     pub certificates: BTreeMap<String, PortCertificate>,
     /// Why it refuses writes that add data; `None` while it does not.
     pub shortage: Option<Shortage>,
+    /// Writes to its disk have stopped completing.
+    pub is_disk_stalled: bool,
     /// The state of the archive. Only a leader that has read the archive reports it.
     pub backup: Option<BackupStatus>,
     /// `None` unless this process has received a restore request.
@@ -336,6 +338,8 @@ pub enum Shortage {
     Quota { bytes: u64 },
     /// The disk of its data directory is nearly full.
     Disk { bytes: u64 },
+    /// The keys and leases fill the smallest member, which has this memory limit.
+    Memory { bytes: u64 },
 }
 
 /// The settings that a node takes while it runs, as far as it says.

@@ -95,8 +95,10 @@ impl Campaign {
             // A leader of our term exists: node.rs has made us its follower before this.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
             // Answers to a leader; we led this term and were cut off from the quorum.
-            Message::AppendResponse { outcome: _ } | Message::HeartbeatResponse { round: _ } => {}
-            Message::ReadIndex { read } => {
+            Message::AppendResponse { .. }
+            | Message::Received { .. }
+            | Message::HeartbeatResponse { .. } => {}
+            Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }
@@ -123,8 +125,10 @@ impl Campaign {
             // A leader of our term exists: node.rs has made us its follower before this.
             Message::Append { .. } | Message::Committed { .. } | Message::Heartbeat { .. } => {}
             // Answers to a leader of this term; it cannot be us, we only ask for it.
-            Message::AppendResponse { outcome: _ } | Message::HeartbeatResponse { round: _ } => {}
-            Message::ReadIndex { read } => {
+            Message::AppendResponse { .. }
+            | Message::Received { .. }
+            | Message::HeartbeatResponse { .. } => {}
+            Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
                 let answer = Message::ReadIndexResponse { read, floor: None };
                 common.send(from, answer, Need::HardState, out);
             }

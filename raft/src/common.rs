@@ -31,6 +31,8 @@ pub(crate) struct Common {
     forwarded: BTreeMap<ReadId, u32>,
     /// Set while entries or the state machine are being fetched again.
     pub repair: Option<Repairing>,
+    /// Whether the current leader gets receipts for entries that are not durable yet.
+    pub sends_receipts: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,9 +46,10 @@ pub(crate) struct Repairing {
 /// What must be durable here before a message may leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Pre-votes, which promise nothing, and what a leader says: its term is durable since it won.
+    /// Pre-votes and receipts, which promise nothing. Also a leader's messages: its term is
+    /// durable.
     Nothing,
-    /// The term and vote in memory: all answers and vote requests.
+    /// The term and vote in memory: all other responses, and vote requests.
     HardState,
     /// The log up to here, and term and vote.
     Log(LogIndex),
@@ -89,6 +92,7 @@ impl Common {
             timer,
             forwarded: BTreeMap::new(),
             repair,
+            sends_receipts: false,
         })
     }
 
@@ -165,7 +169,7 @@ impl Common {
         if self.leader == leader {
             return;
         }
-        self.leader = leader;
+        (self.leader, self.sends_receipts) = (leader, false);
         self.drop_forwarded(out);
         out.notices.push(Notice::LeaderChanged {
             leader,
@@ -298,7 +302,16 @@ impl Common {
 
     pub fn forward_read(&mut self, read: ReadId, leader: MemberId, out: &mut Output) {
         self.forwarded.insert(read, 0);
-        self.send(leader, Message::ReadIndex { read }, Need::HardState, out);
+        if self.sends_receipts && !self.hard_state_is_durable() {
+            self.send(
+                leader,
+                Message::UnsyncedReadIndex { read },
+                Need::Nothing,
+                out,
+            );
+        } else {
+            self.send(leader, Message::ReadIndex { read }, Need::HardState, out);
+        }
     }
 
     /// The leader has answered, or nobody will any more.

@@ -1,8 +1,9 @@
 //! The follower role: appends the leader's entries, and requests read floors from the leader.
 //!
-//! Every response waits for the disk (thesis §10.2.1). An acknowledgment waits until its entries
-//! are durable, and any response waits until its term is durable. This module does not know how the
-//! leader uses the responses.
+//! Every response that counts for a quorum waits for the disk (thesis §10.2.1). An acknowledgment
+//! waits until its entries are durable, and any response waits until its term is durable. Receipts
+//! do not wait, so that a follower with a stalled disk keeps receiving and applying entries. This
+//! module does not know how the leader uses the responses.
 
 use crate::common::{Common, Need, Repairing};
 use crate::message::{AppendOutcome, Entry, Envelope, Message, SnapshotMeta};
@@ -34,8 +35,10 @@ pub(crate) fn step(common: &mut Common, envelope: Envelope, out: &mut Output) ->
         Message::Committed { last } => committed(common, last),
         Message::Heartbeat { commit, round } => heartbeat(common, from, commit, round, out),
         // We led this term until we lost the quorum; nothing is counted any more.
-        Message::AppendResponse { outcome: _ } | Message::HeartbeatResponse { round: _ } => {}
-        Message::ReadIndex { read } => {
+        Message::AppendResponse { .. }
+        | Message::Received { .. }
+        | Message::HeartbeatResponse { .. } => {}
+        Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
             let answer = Message::ReadIndexResponse { read, floor: None };
             common.send(from, answer, Need::HardState, out);
         }
@@ -107,6 +110,16 @@ fn answer(
     out: &mut Output,
 ) {
     let Some(mut repair) = common.repair else {
+        let is_conflict = matches!(outcome, AppendOutcome::Conflict { .. });
+        let is_late = !common.hard_state_is_durable()
+            || matches!(need, Need::Log(last) if last > common.log.durable());
+        if common.sends_receipts && is_late {
+            common.send(from, Message::Received { outcome }, Need::Nothing, out);
+            // A conflict that arrived again after the stall would restart the replication.
+            if is_conflict {
+                return;
+            }
+        }
         return common.send(from, Message::AppendResponse { outcome }, need, out);
     };
     match outcome {
@@ -119,6 +132,25 @@ fn answer(
     }
     common.repair = Some(repair);
     answer_repairing(common, from, repair, need, out);
+}
+
+/// Tells the leader how far the log in memory is known to match its own, if the disk is behind.
+pub(crate) fn send_receipt(common: &Common, out: &mut Output) {
+    let end = common.log.last();
+    let is_late = !common.hard_state_is_durable() || end.index > common.log.durable();
+    if let Some(leader) = common.leader()
+        && common.sends_receipts
+        && is_late
+    {
+        let is_leaders = end.term == common.term();
+        let last = if is_leaders {
+            end.index
+        } else {
+            common.commit()
+        };
+        let outcome = AppendOutcome::Matched { last };
+        common.send(leader, Message::Received { outcome }, Need::Nothing, out);
+    }
 }
 
 fn answer_repairing(
@@ -211,6 +243,8 @@ fn heartbeat(common: &mut Common, from: MemberId, commit: LogIndex, round: u64, 
         Need::HardState,
         out,
     );
+    // That response may wait for the disk, and the leader must notice a lost append anyway.
+    send_receipt(common, out);
 }
 
 /// The leader hands over its office: campaign at once, without asking first. The flag of the

@@ -85,6 +85,8 @@ impl Leader {
             Message::AppendResponse { outcome } => {
                 return self.append_response(common, from, outcome, out);
             }
+            Message::Received { outcome } => self.receipt(common, from, outcome, out),
+            Message::UnsyncedReadIndex { read } => self.queue_remote_read(common, from, read, out),
             Message::HeartbeatResponse { round } => {
                 self.heartbeat_response(common, from, round, out);
             }

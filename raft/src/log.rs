@@ -40,6 +40,8 @@ pub(crate) struct Log {
     /// Writes that have not completed, or wait for an earlier one, oldest first.
     in_flight: VecDeque<InFlight>,
     next_write: PersistId,
+    /// The latest write that carries a term and a vote, which may have completed.
+    last_hard_state_write: Option<PersistId>,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +70,7 @@ impl Log {
             durable: snapshot.last.index,
             in_flight: VecDeque::new(),
             next_write: PersistId(1),
+            last_hard_state_write: None,
         };
         let membership = Arc::new(snapshot.membership.clone());
         log.memberships
@@ -334,6 +337,9 @@ impl Log {
         let id = self.next_write;
         self.next_write = PersistId(id.0 + 1);
         self.unsaved = last.next();
+        if hard_state.is_some() {
+            self.last_hard_state_write = Some(id);
+        }
         self.in_flight.push_back(InFlight {
             id,
             complete: false,
@@ -374,7 +380,9 @@ impl Log {
         if index <= self.durable {
             return None;
         }
-        let covering = self.in_flight.iter().find(|write| write.up_to >= index);
+        // During a stall there are many writes. Their ends never decrease.
+        let before = self.in_flight.partition_point(|write| write.up_to < index);
+        let covering = self.in_flight.get(before);
         Some(covering.map_or(self.next_write, |write| write.id))
     }
 
@@ -383,11 +391,8 @@ impl Log {
         if unsaved {
             return Some(self.next_write);
         }
-        self.in_flight
-            .iter()
-            .rev()
-            .find(|w| w.hard_state.is_some())
-            .map(|w| w.id)
+        let oldest = self.in_flight.front()?.id;
+        self.last_hard_state_write.filter(|id| *id >= oldest)
     }
 }
 

@@ -98,6 +98,12 @@ pub enum Message {
         /// Whether the follower's log matches the leader's, and where replication should resume.
         outcome: AppendOutcome,
     },
+    /// A response to `Append` from a follower whose disk is late. Neither the entries nor the term
+    /// need to be durable, so it only steers what the leader sends next, and counts for no quorum.
+    Received {
+        /// The result for the log in the follower's memory.
+        outcome: AppendOutcome,
+    },
     /// Tells a follower that needs no entries what is committed (B14). Nobody answers: if it is
     /// lost, a heartbeat says the same.
     Committed {
@@ -121,6 +127,12 @@ pub enum Message {
     /// A follower asks the leader for a read floor.
     ReadIndex {
         /// The follower's own name for the batch.
+        read: ReadId,
+    },
+    /// Like `ReadIndex`, from a follower whose term is not durable. After a crash it could return
+    /// to an older leader, so the other voters must confirm this one.
+    UnsyncedReadIndex {
+        /// The follower's ID for the batch.
         read: ReadId,
     },
     /// The leader's response to `ReadIndex` (thesis §6.4).

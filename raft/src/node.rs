@@ -285,6 +285,16 @@ impl Node {
         }
     }
 
+    /// Turns receipts on or off for the current leader, which must understand them. They let a
+    /// follower with a stalled disk keep applying entries and serving reads. The entries then stay
+    /// in memory, so the caller must turn receipts off when too many are not durable (F16).
+    pub fn set_receipts(&mut self, is_on: bool, out: &mut Output) {
+        let is_on = is_on && matches!(self.role, Role::Follower) && !self.is_repairing();
+        if !core::mem::replace(&mut self.common.sends_receipts, is_on) {
+            follower::send_receipt(&self.common, out);
+        }
+    }
+
     /// Ends a repair. Before the call the log must durably be that of a leader up to an entry which
     /// that leader has appended after this member was started, and the end of the repair must be
     /// durable too ([`crate::Repair`]).

@@ -173,17 +173,32 @@ impl Progress {
             // Any snapshot that closes the gap will do, not only the one we sent (B9).
             Flow::Snapshot if self.matched >= first_kept => self.replicate(),
             Flow::Probe { .. } | Flow::Snapshot => {}
-            Flow::Replicate => {
-                while self.window.front().is_some_and(|(sent, _)| *sent <= last) {
-                    let Some((_, bytes)) = self.window.pop_front() else {
-                        break;
-                    };
-                    assert!(bytes <= self.window_bytes, "{bytes} bytes end of {self:?}");
-                    self.window_bytes -= bytes;
-                }
-            }
+            Flow::Replicate => self.open_window(last),
         }
         news
+    }
+
+    /// The peer holds our log up to `last` in memory. If it loses that, it rejects a later append.
+    pub fn received(&mut self, last: LogIndex) {
+        match self.flow {
+            Flow::Probe { .. } if last >= self.matched.max(self.probe_answer) => {
+                self.replicate();
+                self.next = last.next();
+            }
+            Flow::Probe { .. } | Flow::Snapshot => {}
+            Flow::Replicate => self.open_window(last),
+        }
+    }
+
+    /// Stops counting the appends up to `last` as being in flight.
+    fn open_window(&mut self, last: LogIndex) {
+        while self.window.front().is_some_and(|(sent, _)| *sent <= last) {
+            let Some((_, bytes)) = self.window.pop_front() else {
+                break;
+            };
+            assert!(bytes <= self.window_bytes, "{bytes} bytes end of {self:?}");
+            self.window_bytes -= bytes;
+        }
     }
 
     /// The peer refused the append whose previous entry was `refused`; the logs may agree at

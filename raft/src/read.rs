@@ -67,15 +67,27 @@ impl Leader {
         read: ReadId,
         out: &mut Output,
     ) {
-        let read = Read {
-            origin: Some(from),
-            read,
-        };
         let has_confirmed = |id| id == from || id == common.id();
         if self.knows_commit(common) && quorum::agrees(common.log.membership(), has_confirmed) {
             mark!("read: confirmed by who asks");
-            answer(common, read, Some(common.commit()), out);
-        } else if self.reads_pending() >= common.config.pending_reads_max {
+            let origin = Some(from);
+            answer(common, Read { origin, read }, Some(common.commit()), out);
+        } else {
+            self.queue_remote_read(common, from, read, out);
+        }
+    }
+
+    /// Confirms a follower's read with a round of heartbeats.
+    pub fn queue_remote_read(
+        &mut self,
+        common: &mut Common,
+        from: MemberId,
+        read: ReadId,
+        out: &mut Output,
+    ) {
+        let origin = Some(from);
+        let read = Read { origin, read };
+        if self.reads_pending() >= common.config.pending_reads_max {
             answer(common, read, None, out);
         } else {
             self.register(common, read, out);

@@ -137,6 +137,37 @@ impl Leader {
         }
     }
 
+    /// Continues the replication to a peer whose disk is late. This changes neither its match index
+    /// nor its contact, so no commit, read, promotion or transfer can rest on a receipt.
+    pub fn receipt(
+        &mut self,
+        common: &Common,
+        from: MemberId,
+        outcome: AppendOutcome,
+        out: &mut Output,
+    ) {
+        let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.repairing) else {
+            return;
+        };
+        match outcome {
+            AppendOutcome::Matched { last } if last <= common.log.last().index => {
+                peer.received(last);
+            }
+            AppendOutcome::Conflict { refused, hint } => {
+                let agree = common.log.newest_before(hint.index, hint.term);
+                peer.refused(refused, agree.index);
+            }
+            AppendOutcome::Matched { .. } | AppendOutcome::Repairing { .. } => {
+                return common.ignore(from, "receipt: beyond our log", out);
+            }
+        }
+        if peer.has_lost_append(self.round) {
+            self.replicate_or_ask(common, from, out);
+        } else {
+            self.replicate(common, from, out);
+        }
+    }
+
     /// The transfer of a snapshot to a peer has ended, with the last index it contained.
     pub fn snapshot_sent(&mut self, to: MemberId, outcome: Result<LogIndex, ()>) {
         let Some(peer) = self.peers.get_mut(&to) else {

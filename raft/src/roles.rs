@@ -43,7 +43,9 @@ impl Node {
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
             | Message::HeartbeatResponse { .. }
+            | Message::Received { .. }
             | Message::ReadIndex { .. }
+            | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
             | Message::TimeoutNow => {}
         }
@@ -86,16 +88,19 @@ impl Node {
             // lead ours by the time this arrives, the number would confirm reads it has yet to
             // take (E2).
             Message::Heartbeat { .. } => Message::HeartbeatResponse { round: 0 },
-            Message::ReadIndex { read } => Message::ReadIndexResponse {
-                read: *read,
-                floor: None,
-            },
+            Message::ReadIndex { read } | Message::UnsyncedReadIndex { read } => {
+                Message::ReadIndexResponse {
+                    read: *read,
+                    floor: None,
+                }
+            }
             Message::PreVote { .. }
             | Message::PreVoteResponse { .. }
             | Message::VoteResponse { .. }
             | Message::AppendResponse { .. }
             | Message::Committed { .. }
             | Message::HeartbeatResponse { .. }
+            | Message::Received { .. }
             | Message::ReadIndexResponse { .. }
             | Message::TimeoutNow => {
                 common.ignore(from, "message: of an older term", out);

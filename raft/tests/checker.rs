@@ -138,7 +138,10 @@ impl Checker {
         let says = |what| panic!("persist-before-send: {what}: {envelope:?}, on disk {disk:?}");
         let promises_term = !matches!(
             message,
-            Message::PreVote { .. } | Message::PreVoteResponse { .. }
+            Message::PreVote { .. }
+                | Message::PreVoteResponse { .. }
+                | Message::Received { .. }
+                | Message::UnsyncedReadIndex { .. }
         );
         if promises_term && durable_term < *term {
             says("the term");
@@ -168,7 +171,9 @@ impl Checker {
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
             | Message::HeartbeatResponse { .. }
+            | Message::Received { .. }
             | Message::ReadIndex { .. }
+            | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
             | Message::TimeoutNow => {}
         }

@@ -512,6 +512,10 @@ impl Cluster {
         self.with(id, |node, out| node.snapshot_sent(to, outcome, out));
     }
 
+    pub fn set_receipts(&mut self, id: MemberId, is_on: bool) {
+        self.with(id, |node, out| node.set_receipts(is_on, out));
+    }
+
     pub fn connection_lost(&mut self, id: MemberId, to: MemberId) {
         self.with(id, |node, _| node.connection_lost(to));
     }

@@ -10,4 +10,5 @@ mod random;
 mod returning;
 mod script;
 mod show;
+mod stalled;
 mod start;

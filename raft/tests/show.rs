@@ -113,7 +113,9 @@ pub fn kind(message: &Message) -> &'static str {
         Message::Committed { .. } => "committed",
         Message::Heartbeat { .. } => "heartbeat",
         Message::HeartbeatResponse { .. } => "heartbeat-response",
+        Message::Received { .. } => "received",
         Message::ReadIndex { .. } => "read-index",
+        Message::UnsyncedReadIndex { .. } => "unsynced-read-index",
         Message::ReadIndexResponse { .. } => "read-index-response",
         Message::TimeoutNow => "timeout-now",
     }
@@ -173,7 +175,8 @@ pub fn envelope(envelope: &Envelope) -> String {
         Message::Committed { last } => format!("up to {last}"),
         Message::Heartbeat { commit, round } => format!("round {round}, commit {commit}"),
         Message::HeartbeatResponse { round } => format!("round {round}"),
-        Message::ReadIndex { read: _ } => "floor?".into(),
+        Message::Received { outcome } => format!("{outcome:?}"),
+        Message::ReadIndex { .. } | Message::UnsyncedReadIndex { .. } => "floor?".into(),
         Message::ReadIndexResponse {
             read: _,
             floor: Some(floor),

@@ -80,7 +80,9 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         Message::Committed { last } => format!("committed up to {last}"),
         Message::Heartbeat { commit, round } => format!("heartbeat {round}, commit {commit}"),
         Message::HeartbeatResponse { round } => format!("heartbeat {round} acknowledged"),
+        Message::Received { outcome } => format!("receipt: {outcome:?}"),
         Message::ReadIndex { read } => format!("read index request {}", read.0),
+        Message::UnsyncedReadIndex { read } => format!("unsynced read index request {}", read.0),
         Message::ReadIndexResponse {
             read,
             floor: Some(floor),

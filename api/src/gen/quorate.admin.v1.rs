@@ -81,6 +81,12 @@ pub struct Room {
     pub disk: u64,
     #[prost(uint64, tag = "5")]
     pub free: u64,
+    /// The memory limit of the smallest member, if that is the quota that is exhausted; otherwise 0.
+    #[prost(uint64, tag = "6")]
+    pub exhausted_memory: u64,
+    /// Whether writes to its disk have stopped completing. It may still serve clients.
+    #[prost(bool, tag = "7")]
+    pub disk_stalled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortCertificate {

@@ -18,6 +18,9 @@ pub struct VersionsResponse {
     /// What is wrong with that member's clock or with the stored timestamps. Empty if nothing is.
     #[prost(string, tag = "5")]
     pub clock_warning: ::prost::alloc::string::String,
+    /// Names the members whose disks are stalled, as that member knows them. Empty if there are none.
+    #[prost(string, tag = "6")]
+    pub disk_warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberVersion {

@@ -48,7 +48,10 @@ pub async fn run(args: &StatusArgs, common: &Common) -> Result<(), Failure> {
     }
     print(&Printer::new(common, Format::Table), &answers)?;
     for (endpoint, answer) in &answers {
-        if let Some(warning) = answer.as_ref().ok().and_then(Report::clock_warning) {
+        let warnings = answer
+            .iter()
+            .flat_map(|it| [it.clock_warning(), it.disk_warning()]);
+        for warning in warnings.flatten() {
             eprintln!("Warning: {endpoint}: {}.", printable(warning));
         }
     }
@@ -92,6 +95,10 @@ struct Report {
 impl Report {
     fn clock_warning(&self) -> Option<&str> {
         Some(&*self.release.as_ref()?.clock_warning).filter(|it| !it.is_empty())
+    }
+
+    fn disk_warning(&self) -> Option<&str> {
+        Some(&*self.release.as_ref()?.disk_warning).filter(|it| !it.is_empty())
     }
 }
 
@@ -214,6 +221,7 @@ fn document(endpoint: &Endpoint, answer: &Result<Report, Status>) -> Value {
             "db_size_in_use_bytes": status.db_size_in_use,
             "errors": status.errors,
             "clock_warning": report.clock_warning(),
+            "disk_warning": report.disk_warning(),
         }),
         Err(error) => json!({
             "endpoint": endpoint.to_string(),

@@ -171,10 +171,16 @@
           commands: ["kubectl describe pvc data-{pod} {-n}"]
     - reasons: [NoSpace]
       kind: Problem
-      meaning: "The quota or a volume is full. Members reject writes that add data with `etcdserver: mvcc: database space exceeded`, and still serve reads, deletes and compaction. See [Sizing](sizing.md)."
+      meaning: "The quota, a volume or the memory is full. Members reject writes that add data with `etcdserver: mvcc: database space exceeded`, and still serve reads, deletes and compaction. See [Sizing](sizing.md)."
       remedies:
-        - text: Raise spec.storage.size or spec.quotaBackendBytes, which restarts no member. Alternatively, delete keys and compact.
+        - text: Raise the field that the message names. Only a change of spec.resources restarts the members. Alternatively, delete keys and compact.
           commands: ["kubectl quorate du -k {name} {-n}"]
+    - reasons: [DiskStalled]
+      kind: Problem
+      meaning: Writes to a member's volume do not complete. The member [keeps serving](design/slow-disks.md) for a while, but it counts as down, so the operator stops no other member.
+      remedies:
+        - text: Check the volume and its node. The member recovers automatically when the volume does.
+          commands: ["kubectl describe pvc data-{pod} {-n}"]
     - reasons: [VolumeDeleting]
       kind: Problem
       meaning: PVCs that members use have been deleted. Kubernetes keeps each one until its pod terminates, and then the data is lost.

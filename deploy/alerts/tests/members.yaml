@@ -525,6 +525,21 @@ tests:
         eval_time: 2h30m
         exp_samples:
           - {labels: '{alertname="QuorateQuotaSoonUsed", cluster="orders"}', value: 1}
+  - name: the keys fill the memory
+    interval: 1m
+    input_series:
+      - series: 'quorate_memory_state_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '890x20 910x40'
+      - series: 'quorate_memory_state_limit_bytes{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '1000x60'
+    promql_expr_test:
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - expr: sum by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 33m
+        exp_samples:
+          - {labels: '{alertname="QuorateMemoryNearlyUsed", cluster="orders"}', value: 1}
   - name: a volume fills up
     interval: 1m
     input_series:

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 25cca1e36dea44e9. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 7f661d2abe10dc68. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -331,6 +331,20 @@ spec:
         for: 10m
         labels:
           severity: warning
+      - alert: QuorateMemoryNearlyUsed
+        annotations:
+          description: At 100%, writes are rejected with NOSPACE. Raise the memory limit,
+            or delete keys or leases and compact.
+          runbook_url: docs/runbook.md#quoratememorynearlyused
+          summary: The keys and leases of {{ $labels.namespace }}/{{ $labels.cluster }}
+            use {{ $value | humanizePercentage }} of their memory.
+        expr: |
+          max by (namespace, cluster) (
+            quorate_memory_state_bytes{job="quorate-member"} / quorate_memory_state_limit_bytes{job="quorate-member"}
+          ) > 0.9
+        for: 10m
+        labels:
+          severity: critical
       - alert: QuorateVolumeFull
         annotations:
           description: Only {{ $value | humanize1024 }}B is free. The member rejects writes

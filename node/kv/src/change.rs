@@ -9,33 +9,14 @@ use super::error::Fatal;
 use super::index::Version;
 use super::keyspace::Entry;
 use super::provenance::Made;
-use super::range::{self, Found};
+use super::range;
 use super::state::{CHUNK_ENTRIES, Shared, State};
-use super::types::{DeleteRange, DeleteRangeResult, Interval, LeaseId, Put};
+use super::types::{Interval, LeaseId, Put};
 use super::walk::{Direction, View, Walk};
 use bytes::Bytes;
 use quorate_base::env::locks::RwLockWriteGuard;
-use quorate_storage::revision_log::{self, Pin, Record, Revision, RevisionLog};
+use quorate_storage::revision_log::{Record, Revision, RevisionLog};
 use std::ops::ControlFlow;
-
-/// What a deletion has ended.
-#[derive(Debug, Default)]
-pub(super) struct Deleted {
-    pub(super) keys: i64,
-    /// What they were, if that is kept.
-    pub(super) before: Vec<Found>,
-}
-
-impl Deleted {
-    /// The answer, for which values are read.
-    pub(super) fn read(self, pin: &Pin) -> Result<DeleteRangeResult, revision_log::Error> {
-        let before = self.before.into_iter().map(|found| found.read(pin));
-        Ok(DeleteRangeResult {
-            deleted: self.keys,
-            prev_kvs: before.collect::<Result<_, _>>()?,
-        })
-    }
-}
 
 fn revision(main: i64, sub: u32) -> Revision {
     Revision {
@@ -91,6 +72,14 @@ impl<'a> Change<'a> {
         self.start + i64::from(self.sub > 0)
     }
 
+    /// Returns a view of the state after the writes so far, which stays the same after later ones.
+    pub(super) fn view(&self) -> View {
+        match self.sub {
+            0 => View::At(self.start),
+            sub => View::Before(self.start + 1, sub),
+        }
+    }
+
     /// Gives the lock back. Must be called before IO and before reading through `walk`.
     pub(super) fn release(&mut self) {
         if let Some(mut state) = self.lock.take() {
@@ -117,8 +106,7 @@ impl<'a> Change<'a> {
         if entry.version > 0 {
             self.write(&entry.key, &entry.value, entry.lease, origin);
         } else {
-            let (interval, prev_kv) = (Interval::Key(entry.key.clone()), false);
-            self.delete(&DeleteRange { interval, prev_kv }, false);
+            self.delete(&Interval::Key(entry.key.clone()));
         }
         if (self.sub as usize).is_multiple_of(CHUNK_ENTRIES) {
             self.release();
@@ -176,34 +164,31 @@ impl<'a> Change<'a> {
         before.filter(|version| !version.is_deletion())
     }
 
-    /// Deletes all keys of an interval; with what they were, if asked for.
-    pub(super) fn delete(&mut self, delete: &DeleteRange, keeps_before: bool) -> Deleted {
-        let interval = &delete.interval;
-        let mut before = Vec::new();
-        let key_by_key = self.range_deletion == RangeDeletion::KeyByKey;
-        if keeps_before || key_by_key {
+    /// Returns the number of keys in an interval after the writes so far.
+    pub(super) fn count(&mut self, interval: &Interval) -> u64 {
+        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+        state.index.count(interval)
+    }
+
+    /// Deletes all keys of an interval, and returns their number.
+    pub(super) fn delete(&mut self, interval: &Interval) -> i64 {
+        let count = self.count(interval);
+        if self.range_deletion == RangeDeletion::KeyByKey {
             self.release();
-            Walk::new(interval, View::Own, Direction::Forward).run(self.shared, |key, version| {
-                before.push(Found::new(Bytes::copy_from_slice(key), *version));
+            let mut keys = Vec::new();
+            Walk::new(interval, View::Own, Direction::Forward).run(self.shared, |key, _| {
+                keys.push(Bytes::copy_from_slice(key));
                 ControlFlow::Continue(())
             });
+            self.delete_keys(keys);
+        } else if count > 0 {
+            self.end_all(interval, count);
         }
-        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
-        let keys = state.index.count(interval);
-        if key_by_key {
-            self.delete_keys(before.iter().map(|found| found.key.clone()).collect());
-            before.retain(|_| keeps_before);
-        } else if keys > 0 {
-            self.end_all(interval, keys);
-        }
-        Deleted {
-            keys: keys.cast_signed(),
-            before,
-        }
+        count.cast_signed()
     }
 
     /// Deletes keys that exist, and lets readers in between.
-    pub(super) fn delete_keys(&mut self, keys: Vec<Bytes>) {
+    fn delete_keys(&mut self, keys: Vec<Bytes>) {
         for key in keys {
             self.end_all(&Interval::Key(key), 1);
             if (self.sub as usize).is_multiple_of(CHUNK_ENTRIES) {
@@ -212,10 +197,16 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Has a lease end for readers at the moment at which this change is published.
+    /// Deletes the keys of a lease. The lease ends for readers when this change is published.
     pub(super) fn end_lease(&mut self, id: LeaseId) {
-        let state = self.lock.get_or_insert_with(|| self.shared.state.write());
-        state.leases.set(id, None);
+        loop {
+            let state = self.lock.get_or_insert_with(|| self.shared.state.write());
+            let keys = Vec::from_iter(state.leases.keys(id).take(CHUNK_ENTRIES));
+            if keys.is_empty() {
+                return state.leases.set(id, None);
+            }
+            self.delete_keys(keys);
+        }
     }
 
     /// Ends the keys that exist in an interval.

@@ -243,6 +243,8 @@ pub enum Response {
     DeleteRange(DeleteRangeResult),
     /// The result of an [`Op::Txn`] command, whichever branch ran.
     Txn(TxnResult),
+    /// One of those three, before its keys and values have been read.
+    Unread(Box<crate::Unread>),
     /// To a compaction: in force, not yet physical.
     Compact,
     /// To a member change: all members after it, by ID.

@@ -8,6 +8,7 @@
 //! progress.
 
 use super::index::Want;
+use super::memory::{KEY_BYTES, VERSION_BYTES};
 use super::state::{CHUNK_ENTRIES, Shared};
 use quorate_storage::revision_log::{self, Compacted, KeyIndex, Moved, Revision};
 use std::ops::ControlFlow;
@@ -45,6 +46,9 @@ pub struct Compactor {
     pass: Option<(i64, Vec<u8>)>,
     /// Found by this pass so far.
     spared_bytes: u64,
+    spared_memory_bytes: u64,
+    /// The compacted revision at the last call of [`Compactor::expire_responses`].
+    compacted_before: i64,
     progress: Progress,
 }
 
@@ -55,6 +59,8 @@ impl Compactor {
             log,
             pass: None,
             spared_bytes: 0,
+            spared_memory_bytes: 0,
+            compacted_before: i64::MIN,
             progress: Progress::default(),
         }
     }
@@ -85,6 +91,12 @@ impl Compactor {
         while let Ok((target, from)) = self.pass.take().ok_or(()).or_else(|()| self.next_target()) {
             self.prune_chunk(target, &from);
         }
+    }
+
+    /// Stops waiting for the responses whose revision was already compacted at the previous call.
+    pub fn expire_responses(&mut self) {
+        let mut state = self.shared.state.write();
+        state.responses_from = std::mem::replace(&mut self.compacted_before, state.compacted);
     }
 
     /// Returns the progress since the previous call and resets it.
@@ -139,6 +151,7 @@ impl Compactor {
                 let mut state = self.shared.state.write();
                 state.pruned = target;
                 state.spared_bytes = std::mem::take(&mut self.spared_bytes);
+                state.spared_memory_bytes = std::mem::take(&mut self.spared_memory_bytes);
                 state.journal.forget_before(target);
                 let deletions = state.index.prune_deletions(target);
                 drop(state);
@@ -154,7 +167,7 @@ impl Compactor {
         if state.pruned >= state.compacted {
             return Err(Pruned::Idle);
         }
-        let pinned = self.shared.oldest_pin().unwrap_or(i64::MAX);
+        let pinned = self.shared.oldest_pin(&state).unwrap_or(i64::MAX);
         match state.compacted.min(pinned) {
             target if target > state.pruned => Ok((target, Vec::new())),
             _ => Err(Pruned::Waiting),
@@ -174,6 +187,9 @@ impl Compactor {
             }
             left -= 1;
             self.spared_bytes += entry.spared_bytes(target);
+            if !entry.is_alive() && entry.latest().main == target {
+                self.spared_memory_bytes += KEY_BYTES + entry.key().len() as u64 + VERSION_BYTES;
+            }
             if entry.is_prunable(target) {
                 keys.push(entry.key().into());
             }

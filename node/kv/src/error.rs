@@ -100,6 +100,12 @@ pub enum Error {
     /// A bootstrap command reached a cluster that already has an identity or members.
     #[error("the cluster is already bootstrapped")]
     AlreadyBootstrapped,
+    /// A response that is read in pieces can no longer be completed.
+    #[error(
+        "the data of this response is gone: the member has installed a snapshot, or the response \
+         was still being read a minute after its revision was compacted"
+    )]
+    Expired,
     /// This member cannot read its own history; others may. From readers only: while applying,
     /// the same trouble is [`Fatal`].
     #[error("this member cannot read its revision log: {0}")]

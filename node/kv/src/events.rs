@@ -6,9 +6,10 @@
 use super::error::Error;
 use super::index::{Version, Want};
 use super::journal::Written;
+use super::listing::Events;
 use super::range::Found;
 use super::reader::Reader;
-use super::state::{CHUNK_ENTRIES, Shared, State};
+use super::state::{CHUNK_ENTRIES, ResponsePin, Shared, State};
 use super::types::{Interval, KeyValue, LeaseId, Revision};
 use bytes::Bytes;
 use quorate_storage::revision_log::{Pin, Record};
@@ -93,20 +94,35 @@ impl Reader {
     }
 
     fn cursor_after(&self, state: &State, revision: i64) -> Cursor {
-        let (shared, pinned) = (
-            Arc::clone(&self.shared),
+        Cursor::pinned(
+            &self.shared,
+            revision,
             revision.max(self.compacted_in(state)),
-        );
+        )
+    }
+}
+
+impl Cursor {
+    /// The caller must hold the lock, or a pin at or below `pinned`.
+    pub(super) fn pinned(shared: &Arc<Shared>, revision: i64, pinned: i64) -> Self {
         shared.add_pin(pinned);
-        Cursor {
+        let shared = Arc::clone(shared);
+        Self {
             shared,
             revision,
             pinned,
         }
     }
-}
 
-impl Cursor {
+    /// Returns the events of the present revision in `wanted`, to be read in pieces.
+    pub fn events(&self, wanted: Interval) -> Events {
+        Events::new(
+            ResponsePin::new(&self.shared, self.pinned),
+            self.revision,
+            wanted,
+        )
+    }
+
     /// Returns the revision just before the one that [`Cursor::advance`] reads next.
     pub fn revision(&self) -> Revision {
         Revision(self.revision)
@@ -139,15 +155,28 @@ impl Cursor {
     /// Visits the writes of the present revision. They are not collected, because one revision can
     /// be larger than the memory that is free.
     pub fn writes(&self, mut visit: impl FnMut(Write)) -> Result<(), Error> {
+        self.writes_from(0, |write| {
+            visit(write);
+            ControlFlow::Continue(())
+        })
+    }
+
+    pub(super) fn writes_from(
+        &self,
+        sub: u32,
+        mut visit: impl FnMut(Write) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
         let (pin, main) = (self.shared.log.pin(), self.revision);
-        for first in (0..).step_by(CHUNK_ENTRIES) {
+        for first in (sub..).step_by(CHUNK_ENTRIES) {
             let state = self.shared.state.read();
             let chunk = state.journal.since(main, first);
             let chunk = chunk.take_while(|written| written.main == main);
             let chunk: Vec<Written> = chunk.take(CHUNK_ENTRIES).copied().collect();
             drop(state);
             for written in &chunk {
-                visit(read(&pin, written)?);
+                if visit(read(&pin, written)?).is_break() {
+                    return Ok(());
+                }
             }
             if chunk.len() < CHUNK_ENTRIES {
                 break;
@@ -163,6 +192,18 @@ impl Cursor {
         wanted: &Interval,
         mut visit: impl FnMut(Event),
     ) {
+        let _ = self.expand_until(deletion, wanted, |event| {
+            visit(event);
+            ControlFlow::Continue(())
+        });
+    }
+
+    pub(super) fn expand_until(
+        &self,
+        deletion: &RangeDeletion,
+        wanted: &Interval,
+        mut visit: impl FnMut(Event) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
         let (mut events, place) = (Vec::new(), (self.revision, deletion.sub));
         let mut next = Some(deletion.interval.start().max(wanted.start()).to_vec());
         while let Some(from) = next.take() {
@@ -178,7 +219,8 @@ impl Cursor {
                         next = is_inside.then(|| key.to_vec());
                         return ControlFlow::Break(());
                     }
-                    left -= 1;
+                    // A long key counts as several entries, because it is copied.
+                    left = left.saturating_sub(1 + key.len() / 1024);
                     let mut places = entry.since(self.revision).map(|it| (it.main, it.sub));
                     if places.find(|other| *other >= place) == Some(place) {
                         events.push(Event::deletion(Bytes::copy_from_slice(key), self.revision));
@@ -186,8 +228,9 @@ impl Cursor {
                     ControlFlow::Continue(())
                 });
             // The lock has been released.
-            events.drain(..).for_each(&mut visit);
+            events.drain(..).try_for_each(&mut visit)?;
         }
+        ControlFlow::Continue(())
     }
 
     /// Returns the memory that [`Cursor::add_previous`] would add, without reading the value.

@@ -9,11 +9,15 @@
 
 use super::interval_set::IntervalSet;
 use super::keyspace::Keyspace;
+use super::memory::{ATTACHED_BYTES, LEASE_BYTES};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 use quorate_raft::LogIndex;
+use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
 
 /// The replicated state of one lease, without its attached keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,13 +104,21 @@ impl Lease {
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     leases: BTreeMap<LeaseId, Lease>,
-    by_key: BTreeMap<Bytes, LeaseId>,
-    by_lease: BTreeSet<(LeaseId, Bytes)>,
+    /// These two share one copy of each key. A `Bytes` would take twice the memory.
+    by_key: BTreeMap<Arc<[u8]>, LeaseId>,
+    by_lease: BTreeSet<(LeaseId, Arc<[u8]>)>,
+    /// The total length of those keys.
+    key_bytes: u64,
     /// The leases of each keyspace that has any.
     by_owner: BTreeMap<u64, BTreeSet<LeaseId>>,
 }
 
 impl Leases {
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let (leases, keys) = (self.leases.len() as u64, self.by_key.len() as u64);
+        leases * LEASE_BYTES + keys * ATTACHED_BYTES + self.key_bytes
+    }
+
     pub(super) fn get(&self, id: LeaseId) -> Option<Lease> {
         self.leases.get(&id).copied()
     }
@@ -145,8 +157,13 @@ impl Leases {
 
     /// Every key that has a lease, in order.
     pub(super) fn attached(&self, from: &Bytes) -> impl Iterator<Item = (Bytes, LeaseId)> {
-        let keys = self.by_key.range::<Bytes, _>(from..);
-        keys.map(|(key, id)| (key.clone(), *id))
+        self.attached_from(from)
+            .map(|(key, id)| (Bytes::copy_from_slice(key), *id))
+    }
+
+    fn attached_from<'a>(&'a self, from: &[u8]) -> Range<'a, Arc<[u8]>, LeaseId> {
+        self.by_key
+            .range::<[u8], _>((Bound::Included(from), Bound::Unbounded))
     }
 
     pub(super) fn set(&mut self, id: LeaseId, lease: Option<Lease>) {
@@ -170,14 +187,19 @@ impl Leases {
     }
 
     /// In the order of the keys.
-    pub(super) fn keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
-        let from = self.by_lease.range((id, Bytes::new())..);
-        from.map_while(move |(lease, key)| (*lease == id).then_some(key))
+    pub(super) fn keys(&self, id: LeaseId) -> impl Iterator<Item = Bytes> {
+        self.key_names(id).map(Bytes::copy_from_slice)
+    }
+
+    /// Like [`Leases::keys`], without copying them.
+    pub(super) fn key_names(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
+        let from = self.by_lease.range((id, Arc::default())..);
+        from.map_while(move |(lease, key)| (*lease == id).then_some(&**key))
     }
 
     /// Whether all keys of a lease are in the set: one look for each interval, not for each key.
     pub(super) fn is_within(&self, id: LeaseId, set: &IntervalSet) -> bool {
-        let mut from = Bytes::new();
+        let mut from = Arc::default();
         while let Some((_, key)) = self
             .by_lease
             .range((id, from)..)
@@ -185,7 +207,7 @@ impl Leases {
             .filter(|it| it.0 == id)
         {
             match set.end_around(key) {
-                Some(Some(end)) => from = end.clone(),
+                Some(Some(end)) => from = Arc::from(&**end),
                 end => return end.is_some(),
             }
         }
@@ -198,12 +220,13 @@ impl Leases {
             return;
         }
         if let Some((key, before)) = self.by_key.remove_entry(key) {
+            self.key_bytes -= key.len() as u64;
             self.by_lease.remove(&(before, key));
         }
         if id != LeaseId(0) {
-            // A slice would keep the whole command in memory.
-            let key = Bytes::copy_from_slice(key);
-            self.by_key.insert(key.clone(), id);
+            self.key_bytes += key.len() as u64;
+            let key = Arc::<[u8]>::from(key);
+            self.by_key.insert(Arc::clone(&key), id);
             self.by_lease.insert((id, key));
         }
     }
@@ -212,14 +235,10 @@ impl Leases {
         if let Interval::Key(key) = interval {
             return self.attach(key, LeaseId(0));
         }
-        let keys = self
-            .by_key
-            .range::<Bytes, _>(interval.start()..)
-            .map(|(key, _)| key);
-        let keys: Vec<Bytes> = keys
-            .take_while(|key| interval.contains(key))
-            .cloned()
-            .collect();
-        keys.iter().for_each(|key| self.attach(key, LeaseId(0)));
+        while let Some((key, _)) = self.attached_from(interval.start()).next()
+            && interval.contains(key)
+        {
+            self.attach(&Arc::clone(key), LeaseId(0));
+        }
     }
 }

@@ -38,8 +38,8 @@
 //! leader. Timestamps and IDs are part of the command.
 //!
 //! Suggested reading order: `types`, `command`, `membership`, `validate`, `index`, `store`, `txn`,
-//! `range`, `reader`, `weigh`, `provenance`, `history`, `browse`, `journal`, `events`, `leases`,
-//! `auth`, `keyspace`, `access`.
+//! `range`, `reader`, `weigh`, `unread`, `listing`, `provenance`, `history`, `browse`, `journal`,
+//! `events`, `leases`, `auth`, `keyspace`, `access`.
 
 mod access;
 mod alarms;
@@ -61,7 +61,9 @@ mod interval_set;
 mod journal;
 pub mod keyspace;
 mod leases;
+mod listing;
 pub mod membership;
+pub mod memory;
 mod provenance;
 pub mod quota;
 mod range;
@@ -72,6 +74,7 @@ mod state;
 mod store;
 mod txn;
 pub mod types;
+mod unread;
 pub mod validate;
 mod walk;
 mod weigh;
@@ -92,6 +95,7 @@ pub use gate::{Inadmissible, admit};
 pub use hash::HashKv;
 pub use history::{CHANGES_MAX, KeyChange};
 pub use leases::{Lease, LeaseOp};
+pub use listing::{Events, Pairs};
 pub use membership::{ClusterInfo, Member, Members};
 pub use provenance::{CLOCK_TOLERANCE_MS, Uncertain};
 pub use quorate_base::caller::{Caller, Identity};
@@ -100,4 +104,5 @@ pub use reader::Reader;
 pub use rebuild::MEMBERS_ROW;
 pub use store::Store;
 pub use types::*;
+pub use unread::{PLACEHOLDER, Unread};
 pub use weigh::{Reads, Weight};

@@ -10,6 +10,7 @@ use super::state::Shared;
 use super::types::{
     Interval, KeyValue, LeaseId, RangeRequest, RangeResult, Revision, SortOrder, SortTarget,
 };
+use super::unread::Read;
 use super::walk::{self, Direction, View, Walk};
 use bytes::{Bytes, BytesMut};
 use quorate_storage::revision_log::{self, Pin, Record, Stored};
@@ -18,6 +19,9 @@ use std::ops::ControlFlow;
 
 /// How far above twice the limit a sorted selection grows before it is cut back.
 pub(super) const SELECTION_SLACK: usize = 1024;
+
+/// The largest limit with which a range counts as one page of a list.
+const PAGE_KEYS_MAX: usize = 10_000;
 
 /// The number of records that are sorted by location and read together.
 const READ_BATCH: usize = 1024;
@@ -63,7 +67,7 @@ impl Found {
         Ok(())
     }
 
-    fn into_kv(self, keep_value: bool) -> KeyValue {
+    pub(super) fn into_kv(self, keep_value: bool) -> KeyValue {
         let (value, lease) = self.record.unwrap_or_default();
         KeyValue {
             key: self.key,
@@ -90,7 +94,7 @@ pub(super) fn read(pin: &Pin, version: &Version) -> Result<(Bytes, LeaseId), rev
 }
 
 /// Reads the values and leases that are not loaded yet.
-fn load_all(pin: &Pin, found: &mut [Found]) -> Result<(), revision_log::Error> {
+pub(super) fn load_all(pin: &Pin, found: &mut [Found]) -> Result<(), revision_log::Error> {
     for batch in found.chunks_mut(READ_BATCH) {
         let missing = Vec::from_iter(batch.iter_mut().filter(|it| it.record.is_none()));
         let locations = Vec::from_iter(missing.iter().map(|it| it.version.location));
@@ -113,26 +117,21 @@ fn content(stored: &Stored, version: &Version) -> (Bytes, LeaseId) {
     }
 }
 
-/// Executes `request` in `view`; `revision` is the header's.
+/// Executes a read, and leaves the revision of the result to the caller.
 ///
-/// The caller holds pins that keep `view` from being pruned and its records readable.
+/// The caller holds pins that keep the view from being pruned and its records readable.
 pub(super) fn run(
     shared: &Shared,
     pin: &Pin,
-    request: &RangeRequest,
-    view: View,
-    revision: i64,
+    read: &Read,
 ) -> Result<RangeResult, revision_log::Error> {
-    let mut result = RangeResult {
-        revision: Revision(revision),
-        ..RangeResult::default()
-    };
+    let (request, mut result) = (&read.request, RangeResult::default());
     if request.count_only {
-        result.count = signed(walk::count(shared, &request.interval, view));
+        result.count = signed(count(shared, read));
         return Ok(result);
     }
     let plan = Plan::of(request);
-    let mut selected = select(shared, pin, request, view, &plan)?;
+    let mut selected = select(shared, pin, read, &plan)?;
     result.count = signed(selected.count);
     result.more = plan.limit.is_some_and(|limit| selected.matched > limit);
     if !request.keys_only {
@@ -165,13 +164,18 @@ pub(super) fn single(
     Ok(result)
 }
 
+pub(super) fn count(shared: &Shared, read: &Read) -> u64 {
+    read.count
+        .unwrap_or_else(|| walk::count(shared, &read.request.interval, read.view))
+}
+
 fn signed(count: u64) -> i64 {
     i64::try_from(count).expect("fewer than 2^63 keys fit into memory")
 }
 
-struct Plan {
-    limit: Option<usize>,
-    direction: Direction,
+pub(super) struct Plan {
+    pub(super) limit: Option<usize>,
+    pub(super) direction: Direction,
     /// Stop collecting after so many matches: walking order is the order of the answer, or etcd
     /// fetches no more.
     stop_after: Option<usize>,
@@ -179,7 +183,13 @@ struct Plan {
 }
 
 impl Plan {
-    fn of(request: &RangeRequest) -> Self {
+    /// Whether a response that is sent in pieces holds all of its keys. A sorted one must. A page
+    /// does, because that also tells the count of the next page.
+    pub(super) fn selects_in_advance(&self) -> bool {
+        self.sort.is_some() || self.limit.is_some_and(|limit| limit <= PAGE_KEYS_MAX)
+    }
+
+    pub(super) fn of(request: &RangeRequest) -> Self {
         let limit = usize::try_from(request.limit)
             .ok()
             .filter(|&limit| limit > 0);
@@ -211,32 +221,31 @@ pub(super) fn passes(request: &RangeRequest, version: &Version) -> bool {
         && (max_create == 0 || version.create <= max_create)
 }
 
-struct Selected {
-    found: Vec<Found>,
+pub(super) struct Selected {
+    pub(super) found: Vec<Found>,
     /// How many passed the filters: all, or one more than the limit.
-    matched: usize,
+    pub(super) matched: usize,
     /// Alive in the interval.
-    count: u64,
+    pub(super) count: u64,
 }
 
-fn select(
+pub(super) fn select(
     shared: &Shared,
     pin: &Pin,
-    request: &RangeRequest,
-    view: View,
+    read: &Read,
     plan: &Plan,
 ) -> Result<Selected, revision_log::Error> {
+    let (request, view) = (&read.request, read.view);
     let mut walk = Walk::new(&request.interval, view, plan.direction);
     let mut found = Vec::new();
     let (mut matched, mut seen) = (0, 0);
-    let mut count = known_count(&shared.counts, view, &request.interval);
+    let count = read
+        .count
+        .or_else(|| known_count(&shared.counts, view, &request.interval));
     while !walk.is_done() {
         let mut chunk = Chunk::default();
         {
             let state = shared.state.read();
-            if seen == 0 && count.is_none() && view.is_counted(&state) {
-                count = Some(state.index.count(&request.interval));
-            }
             walk.step(&state, |key, version| {
                 seen += 1;
                 if plan.stop_after.is_none_or(|stop| matched < stop) && passes(request, version) {
@@ -281,7 +290,7 @@ fn select(
 fn known_count(counts: &Counts, view: View, interval: &Interval) -> Option<u64> {
     match view {
         View::At(revision) => counts.get(revision, interval),
-        View::Own => None,
+        View::Before(..) | View::Own => None,
     }
 }
 

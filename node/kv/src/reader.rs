@@ -13,11 +13,12 @@ use super::leases::Lease;
 use super::membership::Members;
 use super::range;
 use super::scans;
-use super::state::{Shared, State};
+use super::state::{ResponsePin, Shared, State};
 use super::txn::{self, Check};
 use super::types::{
     Interval, LeaseId, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
 };
+use super::unread::{Read, Unread};
 use super::walk::View;
 use bytes::Bytes;
 use quorate_storage::revision_log::Sizes;
@@ -114,9 +115,18 @@ impl Reader {
         owned.filter_map(|id| Some((id, leases.get(id)?))).collect()
     }
 
+    /// Returns the IDs of [`Reader::leases`].
+    pub fn visible_lease_ids(&self) -> Vec<LeaseId> {
+        let leases = &self.shared.state.read().leases;
+        match &self.keyspace {
+            Some(keyspace) => leases.owned(keyspace.id).collect(),
+            None => leases.ids(LeaseId(i64::MIN)).collect(),
+        }
+    }
+
     /// Returns the keys attached to a lease in key order. An unknown lease has no keys.
     pub fn lease_keys(&self, id: LeaseId) -> Vec<Bytes> {
-        self.shared.state.read().leases.keys(id).cloned().collect()
+        self.shared.state.read().leases.keys(id).collect()
     }
 
     /// Returns up to `limit` lease IDs in ascending order, starting at `from` inclusive.
@@ -133,7 +143,7 @@ impl Reader {
     /// Returns the first `limit` keys attached to a lease, in key order.
     pub fn first_lease_keys(&self, id: LeaseId, limit: usize) -> Vec<Bytes> {
         let state = self.shared.state.read();
-        state.leases.keys(id).take(limit).cloned().collect()
+        state.leases.keys(id).take(limit).collect()
     }
 
     /// Keys that have a lease, in order.
@@ -144,7 +154,13 @@ impl Reader {
 
     /// Stops counting at `limit`.
     pub fn count_lease_keys(&self, id: LeaseId, limit: usize) -> usize {
-        self.shared.state.read().leases.keys(id).take(limit).count()
+        self.shared
+            .state
+            .read()
+            .leases
+            .key_names(id)
+            .take(limit)
+            .count()
     }
 
     /// Executes a range, checked by [`super::validate::range`] before.
@@ -168,14 +184,22 @@ impl Reader {
             return Ok(range::single(&log_pin, request, version, current)?);
         }
         let _pin = self.shared.pin(&state, revision);
+        let (view, count) = (
+            View::At(revision),
+            state.count_at(revision, &request.interval),
+        );
         drop(state);
-        Ok(range::run(
+        let (request, revision) = (request.clone(), Revision(current));
+        let result = range::run(
             &self.shared,
             &log_pin,
-            request,
-            View::At(revision),
-            current,
-        )?)
+            &Read {
+                request,
+                view,
+                count,
+            },
+        )?;
+        Ok(RangeResult { revision, ..result })
     }
 
     /// Checks how many keys a transaction looks at; returns that number.
@@ -189,44 +213,61 @@ impl Reader {
     /// # Panics
     /// If the transaction may write: such a one goes through the log.
     pub fn txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
+        let (revision, unread) = self.begin_txn(txn)?;
+        match unread.read()? {
+            TxnOpResult::Txn(result) => Ok((revision, result)),
+            other => unreachable!("the outline of a transaction became {other:?}"),
+        }
+    }
+
+    /// Like [`Reader::txn`], but it only evaluates the compares, and pins the revision.
+    pub fn begin_txn(&self, txn: &Txn) -> Result<(Revision, Unread), Error> {
         assert!(
             txn.is_read_only(),
             "a reader received a transaction that may write"
         );
-        self.confine(0, || self.run_txn(txn))
+        self.confine(0, || {
+            let state = self.shared.state.read();
+            // The check below rejects anything older, so this also covers earlier revisions.
+            let (current, held) = (state.revision, self.shared.pin(&state, state.compacted));
+            drop(state);
+            let now = View::At(current);
+            let path = txn::choose(&self.shared, txn, now)?;
+            Check::new(&self.shared, self.keyspace.as_deref()).txn(txn, &path)?;
+            let ranges = path.branch(txn).iter().filter_map(|op| match op {
+                TxnOp::Range(request) => Some(txn::outline_range(request, now, current, |keys| {
+                    self.shared.state.read().count_at(current, keys)
+                })),
+                _ => None,
+            });
+            let (responses, reads): (_, Vec<Read>) = ranges.unzip();
+            let oldest = reads.iter().map(|read| read.view.oldest_revision()).min();
+            let pin = ResponsePin::new(&self.shared, oldest.unwrap_or(current));
+            drop(held);
+            let succeeded = path.succeeded;
+            let outline = TxnOpResult::Txn(TxnResult {
+                succeeded,
+                responses,
+            });
+            Ok((Revision(current), Unread::new(outline, reads, pin)))
+        })
     }
 
-    fn run_txn(&self, txn: &Txn) -> Result<(Revision, TxnResult), Error> {
-        let log_pin = self.shared.log.pin();
-        let (current, _pin) = {
+    /// Like [`Reader::range`], but it only pins the revision.
+    pub fn begin_range(&self, request: &RangeRequest) -> Result<Unread, Error> {
+        self.confine(request.revision.0, || {
             let state = self.shared.state.read();
-            (state.revision, self.shared.pin(&state, state.revision))
-        };
-        let now = View::At(current);
-        let path = txn::choose(&self.shared, txn, now)?;
-        // Older revisions are read under their own pins; the check and the pin of each are one
-        // step, in `range`.
-        Check::new(&self.shared, self.keyspace.as_deref()).txn(txn, &path)?;
-        let mut responses = Vec::new();
-        for op in path.branch(txn) {
-            let TxnOp::Range(request) = op else { continue };
-            let result = if request.revision.0 <= 0 {
-                range::run(&self.shared, &log_pin, request, now, current)?
-            } else {
-                RangeResult {
-                    revision: Revision(current),
-                    ..self.range(request)?
-                }
-            };
-            responses.push(TxnOpResult::Range(result));
-        }
-        Ok((
-            Revision(current),
-            TxnResult {
-                succeeded: path.succeeded,
-                responses,
-            },
-        ))
+            let revision = state.resolve(request.revision.0)?;
+            let (outline, read) =
+                txn::outline_range(request, View::At(revision), state.revision, |keys| {
+                    state.count_at(revision, keys)
+                });
+            Ok(Unread::new(
+                outline,
+                vec![read],
+                ResponsePin::new(&self.shared, revision),
+            ))
+        })
     }
 
     /// Hashes all stored versions up to a revision (0: the newest).

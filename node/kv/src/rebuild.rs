@@ -3,24 +3,31 @@
 //! Records arrive in revision order, so their keys are in random order. Inserting them one by one
 //! would cause about twenty cache misses each. Instead, records are collected in batches, sorted by
 //! key, and inserted in tree order.
+//!
+//! The log can hold far more compacted versions than fit into memory, and it names the compacted
+//! revision only after them. A log of more than one batch is therefore read twice: first to find
+//! that revision, and then to index only the versions that remain.
 
 use super::alarms::{self, Alarm};
 use super::auth::{Auth, Row};
 use super::error::Fatal;
-use super::index::{Index, Version};
+use super::index::{Index, Version, Want};
 use super::journal::Journal;
 use super::keyspace::{self, Keyspace, Keyspaces};
 use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, CORRECTION_ROW, Made, Timeline};
-use super::state::{State, Tables};
+use super::state::{CHUNK_ENTRIES, State, Tables};
 use super::types::{Interval, LeaseId};
 use bytes::Bytes;
 use quorate_base::codec::{Codec, DecodeError, Reader};
+use quorate_base::env::Disk;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_storage::revision_log::{MetaKind, Recovered, Revision};
+use quorate_storage::revision_log::{
+    Location, LogReader, MetaKind, Opened, Options, Recovered, Revision, RevisionLog,
+};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 /// The revision of a store in which nothing was written.
@@ -29,8 +36,10 @@ pub(super) const FIRST_REVISION: i64 = 1;
 pub const MEMBERS_ROW: &[u8] = b"members";
 const NEVER_COMPACTED: i64 = -1;
 
-/// Records sorted at a time: some twenty megabytes for as long as the start takes.
-const BATCH_RECORDS: usize = 1 << 18;
+/// A batch has one record for this many bytes of a segment, so its memory scales with the member's.
+const SEGMENT_BYTES_PER_RECORD: u64 = 256;
+/// A key counts as one more record for this many bytes.
+const KEY_BYTES_PER_RECORD: usize = 64;
 
 pub(super) struct Rebuild {
     index: Index,
@@ -52,11 +61,55 @@ pub(super) struct Rebuild {
     last_ms: u64,
     timeline: Timeline,
     authors: Vec<Bytes>,
+    batch_records: usize,
+    pass: Pass,
+    /// The bytes of the compacted records in each segment.
+    dead: BTreeMap<u32, u32>,
 }
 
-impl Default for Rebuild {
-    fn default() -> Self {
+#[derive(Clone, Copy)]
+enum Pass {
+    /// The first pass has seen this many records.
+    First(usize),
+    /// The first pass has found this compacted revision.
+    Second(i64),
+}
+
+impl Rebuild {
+    pub(super) fn open(
+        disk: &Arc<dyn Disk>,
+        dir: &str,
+        options: Options,
+    ) -> Result<(Self, RevisionLog, Opened), Fatal> {
+        let mut pass = Pass::First(0);
+        loop {
+            let records = (options.segment_bytes / SEGMENT_BYTES_PER_RECORD).clamp(1, 1 << 18);
+            let mut rebuild = Self::new(records as usize, pass);
+            let mut visit = |record: Recovered<'_>| rebuild.visit(&record);
+            let (log, opened) = RevisionLog::open(Arc::clone(disk), dir, options, &mut visit)?;
+            if !rebuild.only_scans() {
+                return Ok((rebuild, log, opened));
+            }
+            pass = Pass::Second(rebuild.compacted);
+        }
+    }
+
+    fn only_scans(&self) -> bool {
+        matches!(self.pass, Pass::First(records) if records > self.batch_records)
+    }
+
+    fn known_compaction(&self) -> i64 {
+        match self.pass {
+            Pass::First(_) => NEVER_COMPACTED,
+            Pass::Second(compacted) => compacted,
+        }
+    }
+
+    fn new(batch_records: usize, pass: Pass) -> Self {
         Self {
+            batch_records,
+            pass,
+            dead: BTreeMap::new(),
             index: Index::default(),
             journal: Journal::default(),
             leases: Leases::default(),
@@ -75,10 +128,14 @@ impl Default for Rebuild {
             authors: Vec::new(),
         }
     }
-}
 
-impl Rebuild {
-    pub(super) fn visit(&mut self, record: &Recovered<'_>) {
+    fn visit(&mut self, record: &Recovered<'_>) {
+        if let Pass::First(records) = &mut self.pass {
+            *records += 1;
+        }
+        if self.only_scans() && !matches!(record, Recovered::Compaction { .. }) {
+            return;
+        }
         match *record {
             Recovered::Put {
                 key,
@@ -124,15 +181,12 @@ impl Rebuild {
                 made,
                 location,
             } => {
-                let main = main.cast_signed();
-                self.made(main, made);
-                self.revision = self.revision.max(main);
-                self.journal.push(main, sub, location);
-                self.leases.detach(&Interval::of_record(start, end));
-                // It ends what came before it, and nothing else.
-                self.batch.insert_into(&mut self.index);
-                let end = Some(end).filter(|end| !end.is_empty());
-                self.index.delete(start, end, (main, sub), location);
+                self.made(main.cast_signed(), made);
+                self.delete(
+                    &Interval::of_record(start, end),
+                    (main.cast_signed(), sub),
+                    location,
+                );
             }
             Recovered::Compaction { revision, made } => {
                 self.stamped(made);
@@ -191,19 +245,75 @@ impl Rebuild {
     }
 
     fn add(&mut self, key: &[u8], version: Version) {
-        self.revision = self.revision.max(version.main);
-        self.journal
-            .push(version.main, version.sub, version.location);
+        self.note_write((version.main, version.sub), version.location);
         self.batch.push(key, version);
-        if self.batch.records.len() == BATCH_RECORDS {
-            self.batch.insert_into(&mut self.index);
+        let records = self.batch.records.len() + self.batch.keys.len() / KEY_BYTES_PER_RECORD;
+        if records >= self.batch_records {
+            self.insert_batch();
         }
     }
 
-    /// What readers and the writer begin with. Versions that a compaction forgot are still in the
-    /// index; they are invisible, and to be pruned.
-    pub(super) fn finish(mut self) -> Result<(State, Tables), Fatal> {
-        self.batch.insert_into(&mut self.index);
+    fn note_write(&mut self, (main, sub): (i64, u32), location: Location) {
+        self.revision = self.revision.max(main);
+        if main >= self.known_compaction() {
+            self.journal.push(main, sub, location);
+        }
+    }
+
+    fn insert_batch(&mut self) {
+        let (compacted, mut dead) = (self.known_compaction(), Vec::new());
+        self.batch.drain(|key, version| {
+            let before = self.index.upsert(key, |_| version);
+            if version.main <= compacted && (before.is_some() || version.is_deletion()) {
+                self.index.prune(key, compacted, &mut dead);
+            }
+        });
+        self.note_dead(dead);
+        self.timeline.forget(compacted);
+    }
+
+    fn delete(&mut self, interval: &Interval, place: (i64, u32), location: Location) {
+        self.note_write(place, location);
+        self.leases.detach(interval);
+        // It ends what came before it, and nothing else.
+        self.insert_batch();
+        self.index
+            .delete(interval.start(), interval.end().as_deref(), place, location);
+        let compacted = self.known_compaction();
+        // Every earlier deletion has been pruned, so the stale keys are those of this one.
+        while place.0 < compacted {
+            let (mut keys, mut dead) = (Vec::new(), Vec::new());
+            self.index.visit(interval.start(), Want::Stale, |entry| {
+                if keys.len() == CHUNK_ENTRIES || !interval.contains(entry.key()) {
+                    return ControlFlow::Break(());
+                }
+                keys.push(entry.key().to_vec());
+                ControlFlow::Continue(())
+            });
+            keys.iter()
+                .for_each(|key| self.index.prune(key, compacted, &mut dead));
+            if dead.is_empty() {
+                let deletions = self.index.prune_deletions(compacted);
+                return self.note_dead(deletions);
+            }
+            self.note_dead(dead);
+        }
+    }
+
+    fn note_dead(&mut self, locations: impl IntoIterator<Item = Location>) {
+        for location in locations {
+            let bytes = self.dead.entry(location.segment()).or_default();
+            *bytes = bytes.saturating_add(location.disk_bytes());
+        }
+    }
+
+    /// What readers and the writer begin with. After a single pass, the index still has compacted
+    /// versions. They are invisible, and must be pruned.
+    pub(super) fn finish(mut self, log: &LogReader) -> Result<(State, Tables), Fatal> {
+        self.insert_batch();
+        for (&segment, &bytes) in &self.dead {
+            log.note_dead(Location::new(segment, 0, bytes));
+        }
         if let Some(error) = self.unreadable {
             return Err(Fatal::UnreadableRow(error));
         }
@@ -232,6 +342,8 @@ impl Rebuild {
             compacted: self.compacted,
             pruned: NEVER_COMPACTED,
             spared_bytes: 0,
+            spared_memory_bytes: 0,
+            responses_from: i64::MIN,
             writing: false,
         };
         let mut keyspaces = Keyspaces::default();
@@ -283,7 +395,8 @@ impl Batch {
         });
     }
 
-    fn insert_into(&mut self, index: &mut Index) {
+    /// Visits the records in the order of their keys.
+    fn drain(&mut self, mut visit: impl FnMut(&[u8], Version)) {
         let keys = self.keys.as_slice();
         let shared = shared_prefix(keys, &self.records);
         for record in &mut self.records {
@@ -295,7 +408,7 @@ impl Batch {
             a.head.cmp(&b.head).then_with(by_key)
         });
         for record in self.records.drain(..) {
-            index.upsert(&keys[record.key], |_| record.version);
+            visit(&keys[record.key], record.version);
         }
         self.keys.clear();
     }

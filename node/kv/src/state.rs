@@ -16,11 +16,12 @@ use super::keyspace::Keyspaces;
 use super::leases::Leases;
 use super::membership::Members;
 use super::provenance::{Authors, Timeline};
+use super::types::Interval;
 use arc_swap::ArcSwap;
 use quorate_base::env::locks::{Mutex, RwLock};
-use quorate_storage::revision_log::LogReader;
+use quorate_storage::revision_log::{LogReader, Pin};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// Entries looked at in one hold of the lock: some ten microseconds.
 pub(super) const CHUNK_ENTRIES: usize = 256;
@@ -42,6 +43,10 @@ pub(super) struct State {
     pub(super) pruned: i64,
     /// Of values that nobody can read, and that go with the next compaction.
     pub(super) spared_bytes: u64,
+    /// The memory of the keys that were deleted at the revision up to which the index is pruned.
+    pub(super) spared_memory_bytes: u64,
+    /// A [`ResponsePin`] below this revision has expired.
+    pub(super) responses_from: i64,
     /// The index holds changes of a command that is not finished.
     pub(super) writing: bool,
 }
@@ -56,7 +61,8 @@ pub(super) struct Shared {
     pub(super) authors: RwLock<Authors>,
     pub(super) counts: Counts,
     /// How many long reads run at a revision: pruning must leave them what they see.
-    pins: Mutex<BTreeMap<i64, usize>>,
+    pins: Pins,
+    response_pins: Pins,
 }
 
 /// The replicated state besides keys, leases and alarms.
@@ -71,6 +77,12 @@ impl State {
     /// Whether the tree's own newest state is the state at `revision`.
     pub(super) fn is_exactly(&self, revision: i64) -> bool {
         !self.writing && self.revision == revision
+    }
+
+    /// Returns the number of keys in an interval at `revision`, if the tree's counts tell it.
+    pub(super) fn count_at(&self, revision: i64, interval: &Interval) -> Option<u64> {
+        self.is_exactly(revision)
+            .then(|| self.index.count(interval))
     }
 
     /// The same, but for all that is known of keys and revisions.
@@ -102,7 +114,8 @@ impl Shared {
             keyspaces: ArcSwap::new(tables.keyspaces),
             sessions: Mutex::default(),
             counts: Counts::default(),
-            pins: Mutex::default(),
+            pins: Pins::default(),
+            response_pins: Pins::default(),
         }
     }
 
@@ -118,11 +131,29 @@ impl Shared {
 
     /// As [`Shared::pin`]; whoever holds an older pin needs no lock.
     pub(super) fn add_pin(&self, revision: i64) {
-        *self.pins.lock().entry(revision).or_insert(0) += 1;
+        self.pins.add(revision);
     }
 
     pub(super) fn remove_pin(&self, revision: i64) {
-        let mut pins = self.pins.lock();
+        self.pins.remove(revision);
+    }
+
+    pub(super) fn oldest_pin(&self, state: &State) -> Option<i64> {
+        let response = self.response_pins.oldest(state.responses_from);
+        self.pins.oldest(i64::MIN).into_iter().chain(response).min()
+    }
+}
+
+#[derive(Default)]
+struct Pins(Mutex<BTreeMap<i64, usize>>);
+
+impl Pins {
+    fn add(&self, revision: i64) {
+        *self.0.lock().entry(revision).or_insert(0) += 1;
+    }
+
+    fn remove(&self, revision: i64) {
+        let mut pins = self.0.lock();
         if let Some(count) = pins.get_mut(&revision) {
             *count -= 1;
             if *count == 0 {
@@ -131,11 +162,64 @@ impl Shared {
         }
     }
 
-    pub(super) fn oldest_pin(&self) -> Option<i64> {
-        self.pins
+    fn oldest(&self, from: i64) -> Option<i64> {
+        self.0
             .lock()
-            .first_key_value()
+            .range(from..)
+            .next()
             .map(|(revision, _)| *revision)
+    }
+}
+
+/// Keeps a revision readable while a client receives a response. A slow client must not keep memory
+/// in use forever, so this pin can expire, and does not keep alive a state that was replaced.
+#[derive(Debug)]
+pub(super) struct ResponsePin {
+    shared: Weak<Shared>,
+    pub(super) revision: i64,
+}
+
+impl ResponsePin {
+    /// The caller must be the writer, or hold the lock or a pin at or below `revision`.
+    pub(super) fn new(shared: &Arc<Shared>, revision: i64) -> Self {
+        shared.response_pins.add(revision);
+        let shared = Arc::downgrade(shared);
+        Self { shared, revision }
+    }
+
+    pub(super) fn shared(&self) -> Result<Arc<Shared>, Error> {
+        self.shared.upgrade().ok_or(Error::Expired)
+    }
+
+    /// Runs one read, during which the pin does not expire.
+    pub(super) fn read<T>(
+        &self,
+        read: impl FnOnce(&Arc<Shared>, &Pin) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let shared = self.shared()?;
+        let (log, state) = (shared.log.pin(), shared.state.read());
+        if self.revision < state.responses_from {
+            return Err(Error::Expired);
+        }
+        let _pin = shared.pin(&state, self.revision);
+        drop(state);
+        read(&shared, &log)
+    }
+}
+
+impl PartialEq for ResponsePin {
+    fn eq(&self, other: &Self) -> bool {
+        self.revision == other.revision
+    }
+}
+
+impl Eq for ResponsePin {}
+
+impl Drop for ResponsePin {
+    fn drop(&mut self) {
+        if let Some(shared) = self.shared.upgrade() {
+            shared.response_pins.remove(self.revision);
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The single writer, which applies commands in log order.
 //!
 //! Only one iteration of the member's event loop uses it at a time. It waits for the disk only when
-//! a command needs a stored value: a compare by value, `ignore_value`, or a response with previous
-//! values. This module must not know the current time or which member is the leader.
+//! a command needs a stored value, for a compare or for `ignore_value`. This module must not know
+//! the current time or which member is the leader.
 
 mod keys;
 mod keyspaces;
@@ -56,9 +56,8 @@ impl Store {
     /// Opens the revision log in `dir` and rebuilds the index from it. The state is that of the
     /// log's last mark: the WAL is replayed from there.
     pub fn open(disk: Arc<dyn Disk>, dir: &str, options: Options) -> Result<(Self, Opened), Fatal> {
-        let mut rebuild = rebuild::Rebuild::default();
-        let (log, opened) = RevisionLog::open(disk, dir, options, &mut |r| rebuild.visit(&r))?;
-        let (state, tables) = rebuild.finish()?;
+        let (rebuild, log, opened) = rebuild::Rebuild::open(&disk, dir, options)?;
+        let (state, tables) = rebuild.finish(&log.reader())?;
         let store = Self {
             shared: Arc::new(Shared::new(state, log.reader(), tables)),
             log,

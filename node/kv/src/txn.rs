@@ -11,12 +11,14 @@ use super::error::{Error, Fatal};
 use super::index::Version;
 use super::interval_set::IntervalSet;
 use super::keyspace::Keyspace;
-use super::range::{self, Found};
+use super::range;
 use super::state::Shared;
 use super::types::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, PutResult,
-    RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
+    Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeResult, Interval, KeyValue,
+    LeaseId, Put, PutResult, RangeRequest, RangeResult, Revision, Txn, TxnOp, TxnOpResult,
+    TxnResult,
 };
+use super::unread::{PLACEHOLDER, Read};
 use super::walk::{Direction, View, Walk};
 use bytes::Bytes;
 use quorate_storage::revision_log::{self, Pin};
@@ -286,11 +288,9 @@ impl<'a> Check<'a> {
 }
 
 pub(super) struct Run<'a> {
-    pub(super) shared: &'a Shared,
-    pub(super) pin: &'a Pin,
     pub(super) change: Change<'a>,
-    /// Somebody here waits for the answer.
-    pub(super) answer: bool,
+    /// The reads that the response needs, or `None` if no client of this member waits for it.
+    pub(super) reads: Option<Vec<Read>>,
 }
 
 impl Run<'_> {
@@ -300,9 +300,9 @@ impl Run<'_> {
         let mut responses = Vec::with_capacity(path.branch(txn).len());
         for op in path.branch(txn) {
             responses.push(match op {
-                TxnOp::Range(request) => TxnOpResult::Range(self.range(request)?),
+                TxnOp::Range(request) => self.range(request),
                 TxnOp::Put(put) => self.put(put)?,
-                TxnOp::DeleteRange(delete) => self.delete(delete)?,
+                TxnOp::DeleteRange(delete) => self.delete(delete),
                 TxnOp::Txn(txn) => {
                     let path = nested.next().expect("a path has one part per nested txn");
                     TxnOpResult::Txn(self.txn(txn, path)?)
@@ -316,47 +316,78 @@ impl Run<'_> {
         })
     }
 
-    fn range(&mut self, request: &RangeRequest) -> Result<RangeResult, Fatal> {
-        if !self.answer {
-            return Ok(RangeResult::default());
+    fn range(&mut self, request: &RangeRequest) -> TxnOpResult {
+        let (revision, view) = (self.change.revision(), self.change.view());
+        let (outline, read) = outline_range(request, view, revision, |keys| {
+            Some(self.change.count(keys))
+        });
+        if let Some(reads) = &mut self.reads {
+            reads.push(read);
         }
-        let view = match request.revision.0 {
-            ..=0 => View::Own,
-            revision => View::At(revision),
-        };
-        self.change.release();
-        Ok(range::run(
-            self.shared,
-            self.pin,
-            request,
-            view,
-            self.change.revision(),
-        )?)
+        outline
     }
 
-    fn put(&mut self, put: &Put) -> Result<TxnOpResult, Fatal> {
-        let before = self.change.put(put)?.filter(|_| self.answer && put.prev_kv);
-        let prev_kv = match before {
-            Some(before) => {
-                self.change.release();
-                Some(Found::new(put.key.clone(), before).read(self.pin)?)
-            }
-            None => None,
-        };
-        let revision = Revision(self.change.revision());
+    pub(super) fn put(&mut self, put: &Put) -> Result<TxnOpResult, Fatal> {
+        let view = self.change.view();
+        let is_wanted = self.change.put(put)?.is_some() && put.prev_kv;
+        let key = is_wanted.then(|| Interval::Key(put.key.clone()));
+        let prev_kv = self.previous(key, view);
         Ok(TxnOpResult::Put {
-            revision,
+            revision: Revision(self.change.revision()),
             result: PutResult { prev_kv },
         })
     }
 
-    fn delete(&mut self, delete: &DeleteRange) -> Result<TxnOpResult, Fatal> {
-        let deleted = self.change.delete(delete, self.answer && delete.prev_kv);
-        if !deleted.before.is_empty() {
-            self.change.release();
+    pub(super) fn delete(&mut self, delete: &DeleteRange) -> TxnOpResult {
+        let view = self.change.view();
+        let deleted = self.change.delete(&delete.interval);
+        let keys = (deleted > 0 && delete.prev_kv).then(|| delete.interval.clone());
+        let prev_kvs = Vec::from_iter(self.previous(keys, view));
+        TxnOpResult::DeleteRange {
+            revision: Revision(self.change.revision()),
+            result: DeleteRangeResult { deleted, prev_kvs },
         }
-        let result = deleted.read(self.pin)?;
-        let revision = Revision(self.change.revision());
-        Ok(TxnOpResult::DeleteRange { revision, result })
     }
+
+    /// Notes that the response needs the pairs in `keys`, and returns their placeholder.
+    fn previous(&mut self, keys: Option<Interval>, view: View) -> Option<KeyValue> {
+        let request = RangeRequest::new(keys?);
+        self.reads.as_mut()?.push(Read {
+            request,
+            view,
+            count: None,
+        });
+        Some(PLACEHOLDER)
+    }
+}
+
+/// Returns the outline and the read of a range. Unless it names a revision, its view is `now`, and
+/// `count` may know the number of its keys.
+pub(super) fn outline_range(
+    request: &RangeRequest,
+    now: View,
+    revision: i64,
+    count: impl FnOnce(&Interval) -> Option<u64>,
+) -> (TxnOpResult, Read) {
+    let view = match request.revision.0 {
+        ..=0 => now,
+        revision => View::At(revision),
+    };
+    let is_worth_counting = view == now && !matches!(request.interval, Interval::Key(_));
+    let count = is_worth_counting
+        .then(|| count(&request.interval))
+        .flatten();
+    let outline = RangeResult {
+        revision: Revision(revision),
+        ..RangeResult::default()
+    };
+    let request = request.clone();
+    (
+        TxnOpResult::Range(outline),
+        Read {
+            request,
+            view,
+            count,
+        },
+    )
 }

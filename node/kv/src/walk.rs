@@ -8,6 +8,8 @@ use std::ops::ControlFlow;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
     At(i64),
+    /// The state inside a revision, before its write with this sub-revision.
+    Before(i64, u32),
     /// What the writer itself sees: everything in the index, also of its unfinished command.
     Own,
 }
@@ -17,7 +19,23 @@ impl View {
     pub(super) fn of(self, entry: Entry<'_>) -> Option<&Version> {
         match self {
             Self::At(revision) => entry.at(revision),
+            Self::Before(main, sub) => {
+                let earlier = entry
+                    .since(main)
+                    .take_while(|it| (it.main, it.sub) < (main, sub));
+                let version = earlier.last().or_else(|| entry.at(main - 1));
+                version.filter(|version| !version.is_deletion())
+            }
             Self::Own => Some(entry.latest()).filter(|version| !version.is_deletion()),
+        }
+    }
+
+    /// Returns the revision that a reader of this view must pin.
+    pub(super) fn oldest_revision(self) -> i64 {
+        match self {
+            Self::At(revision) => revision,
+            Self::Before(main, _) => main - 1,
+            Self::Own => i64::MAX,
         }
     }
 
@@ -25,6 +43,7 @@ impl View {
     pub(super) fn is_counted(self, state: &State) -> bool {
         match self {
             Self::At(revision) => state.is_exactly(revision),
+            Self::Before(..) => false,
             Self::Own => true,
         }
     }
@@ -80,11 +99,7 @@ impl<'a> Walk<'a> {
             self.done = true;
             return;
         }
-        let want = if self.view.is_counted(state) {
-            Want::Live
-        } else {
-            Want::All
-        };
+        let want = Want::LiveSince(self.view.oldest_revision());
         let from = self.next.take();
         let mut left = CHUNK_ENTRIES;
         // Without a break from within, the visit came to the end.

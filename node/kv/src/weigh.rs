@@ -5,10 +5,11 @@
 //! know about limits or the caller.
 
 use super::index::Version;
-use super::range::{SELECTION_SLACK, passes};
+use super::range::{Plan, SELECTION_SLACK, passes};
 use super::reader::Reader;
-use super::types::{DeleteRange, Interval, Put, RangeRequest, SortOrder, SortTarget, Txn, TxnOp};
-use super::walk::{Direction, View, Walk};
+use super::state::Shared;
+use super::types::{DeleteRange, Interval, Put, RangeRequest, SortTarget, Txn, TxnOp};
+use super::walk::{View, Walk};
 use std::ops::ControlFlow;
 
 /// Memory that a key takes in an answer besides its record.
@@ -19,8 +20,10 @@ const KEY_BYTES: u64 = 128;
 pub struct Weight {
     /// The number of keys scanned, including those that a filter excludes.
     pub keys: u64,
-    /// Bytes that are held at once.
+    /// Bytes that are held if the whole response is read at once.
     pub bytes: u64,
+    /// Bytes that are held even if the response is read in pieces, such as the keys of a sort.
+    pub selected_bytes: u64,
 }
 
 impl Weight {
@@ -28,6 +31,7 @@ impl Weight {
     pub const MAX: Self = Self {
         keys: u64::MAX,
         bytes: u64::MAX,
+        selected_bytes: u64::MAX,
     };
 
     /// Returns whether neither `keys` nor `bytes` exceeds its value in `bound`.
@@ -54,60 +58,75 @@ impl Reader {
 
 impl Reads for RangeRequest {
     fn weigh(&self, reader: &Reader, weight: &mut Weight, enough: Weight) {
-        if self.count_only {
-            return;
-        }
-        let shared = &reader.shared;
-        let state = shared.state.read();
         // A revision that cannot be read is refused when it is read.
-        let Ok(revision) = state.resolve(self.revision.0) else {
-            return;
-        };
-        if let Interval::Key(key) = &self.interval {
-            let entry = state.index.get(key);
-            if let Some(version) = entry.and_then(|entry| entry.at(revision)) {
-                weight.keys += 1;
-                weight.bytes += bytes(self, key, version);
-            }
-            return;
-        }
-        drop(state);
-        let by_key = self.sort_target == SortTarget::Key;
-        let direction = match (by_key, self.sort_order) {
-            (true, SortOrder::Descend) => Direction::Backward,
-            _ => Direction::Forward,
-        };
-        let limit = u64::try_from(self.limit).ok().filter(|&limit| limit > 0);
-        let (mut found, mut all, mut largest) = (0, 0, 0);
-        let before = weight.bytes;
-        let mut walk = Walk::new(&self.interval, View::At(revision), direction);
-        while !walk.is_done() && weight.is_within(enough) {
-            walk.step(&shared.state.read(), |key, version| {
-                weight.keys += 1;
-                if passes(self, version) {
-                    let one = bytes(self, key, version);
-                    found += 1;
-                    all += one;
-                    largest = largest.max(one);
-                }
-                match limit {
-                    Some(limit) if by_key && found >= limit => ControlFlow::Break(()),
-                    _ => ControlFlow::Continue(()),
-                }
-            });
-            // Of a sorted answer no more is held than its selection.
-            let selected = limit.map_or(u64::MAX, |limit| {
-                let keys = limit
-                    .saturating_mul(2)
-                    .saturating_add(SELECTION_SLACK as u64);
-                keys.saturating_mul(largest)
-            });
-            weight.bytes = before + all.min(selected);
+        let revision = reader.shared.state.read().resolve(self.revision.0);
+        if let Ok(revision) = revision {
+            weigh_range(&reader.shared, self, View::At(revision), weight, enough);
         }
     }
 }
 
-fn bytes(request: &RangeRequest, key: &[u8], version: &Version) -> u64 {
+pub(super) fn weigh_range(
+    shared: &Shared,
+    request: &RangeRequest,
+    view: View,
+    weight: &mut Weight,
+    enough: Weight,
+) {
+    if request.count_only {
+        return;
+    }
+    if let Interval::Key(key) = &request.interval {
+        if let Some(version) = shared
+            .state
+            .read()
+            .index
+            .get(key)
+            .and_then(|it| view.of(it))
+        {
+            weight.keys += 1;
+            weight.bytes += pair_bytes(request, key, version);
+        }
+        return;
+    }
+    let (plan, by_key) = (Plan::of(request), request.sort_target == SortTarget::Key);
+    // Of a sorted response, no more is held than its selection.
+    let selection = plan
+        .limit
+        .map(|limit| limit.saturating_mul(2).saturating_add(SELECTION_SLACK));
+    let held = |all: u64, largest: u64| {
+        selection.map_or(all, |keys| all.min(largest.saturating_mul(keys as u64)))
+    };
+    let (mut found, mut all, mut largest, mut key_bytes) = (0, 0, 0, 0);
+    let before = weight.bytes;
+    let mut walk = Walk::new(&request.interval, view, plan.direction);
+    while !walk.is_done() && weight.is_within(enough) {
+        walk.step(&shared.state.read(), |key, version| {
+            weight.keys += 1;
+            if passes(request, version) {
+                let one = pair_bytes(request, key, version);
+                (found, all, largest) = (found + 1, all + one, largest.max(one));
+                key_bytes += KEY_BYTES + key.len() as u64;
+            }
+            match plan.limit {
+                Some(limit) if by_key && found >= limit => ControlFlow::Break(()),
+                _ => ControlFlow::Continue(()),
+            }
+        });
+        weight.bytes = before + held(all, largest);
+    }
+    if plan.selects_in_advance() {
+        let by_value = request.sort_target == SortTarget::Value;
+        // Sorting needs a second list.
+        weight.selected_bytes += held(
+            key_bytes + if by_value { all } else { key_bytes },
+            2 * largest,
+        );
+    }
+}
+
+/// Returns the memory of one pair in a response.
+pub(super) fn pair_bytes(request: &RangeRequest, key: &[u8], version: &Version) -> u64 {
     let is_read = !request.keys_only || request.sort_target == SortTarget::Value;
     let record = if is_read {
         version.location.disk_bytes().into()

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{
-    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Op,
-    Pruned, Put, RangeRequest, RequestId, Revision, SortOrder, SortTarget, Store, Txn, TxnOp,
+    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue,
+    LeaseId, Op, Pruned, Put, RangeRequest, Reader, RequestId, Response, Revision, SortOrder,
+    SortTarget, Store, Txn, TxnOp, TxnOpResult, Unread, Write,
 };
 use quorate_raft::{EntryId, LogIndex, Term};
 use quorate_storage::revision_log::{Flushed, Options};
@@ -228,7 +229,11 @@ impl Subject {
             .expect("no trouble in a test");
         assert_eq!(answered, request);
         self.store().end_batch();
-        applied
+        let result = applied.result.map(|response| match response {
+            Response::Unread(unread) => Response::of_write(read_both_ways(*unread)),
+            complete => complete,
+        });
+        quorate_kv::Applied { result, ..applied }
     }
 
     fn flush(&mut self) {
@@ -258,6 +263,57 @@ impl Subject {
     }
 }
 
+/// Reads a response at once and in small pieces, which must give the same.
+fn read_both_ways(unread: Unread) -> TxnOpResult {
+    fn fill(result: &mut TxnOpResult, next: &mut dyn FnMut() -> Vec<KeyValue>) {
+        match result {
+            TxnOpResult::Range(it) if !it.kvs.is_empty() => it.kvs = next(),
+            TxnOpResult::Put { result, .. } if result.prev_kv.is_some() => {
+                result.prev_kv = next().pop()
+            }
+            TxnOpResult::DeleteRange { result, .. } if !result.prev_kvs.is_empty() => {
+                result.prev_kvs = next()
+            }
+            TxnOpResult::Txn(it) => it.responses.iter_mut().for_each(|it| fill(it, next)),
+            _ => {}
+        }
+    }
+    let (mut outline, lists) = unread.clone().outline().unwrap();
+    let mut lists = lists.into_iter();
+    fill(&mut outline, &mut || {
+        let mut list = lists.next().unwrap();
+        let pieces = std::iter::repeat_with(|| list.next(500).unwrap());
+        pieces
+            .take_while(|piece| !piece.is_empty())
+            .flatten()
+            .collect()
+    });
+    assert_eq!(outline, unread.read().unwrap());
+    outline
+}
+
+/// Reads the events of a revision at once and in small pieces, which must give the same.
+fn compare_events(reader: &Reader, revision: i64) {
+    let (mut cursor, all) = (
+        reader.cursor(Revision(revision)).unwrap(),
+        Interval::From(Bytes::new()),
+    );
+    cursor.advance(Revision(revision));
+    let mut whole = Vec::new();
+    let visit = |write| match write {
+        Write::Key(event) => whole.push(event),
+        Write::Range(range) => cursor.expand(&range, &all, |event| whole.push(event)),
+    };
+    cursor.writes(visit).unwrap();
+    whole
+        .iter_mut()
+        .for_each(|event| cursor.add_previous(event).unwrap());
+    let mut events = cursor.events(all);
+    let pieces = std::iter::repeat_with(|| events.next(2000, true, &|_| true).unwrap());
+    let pieces = pieces.take_while(|piece| !piece.is_empty());
+    assert_eq!(Vec::from_iter(pieces.flatten()), whole, "at {revision}");
+}
+
 /// Reads everything at every revision that is readable.
 fn compare_history(subject: &mut Subject, model: &Model) {
     let reader = subject.store().reader();
@@ -267,6 +323,7 @@ fn compare_history(subject: &mut Subject, model: &Model) {
     let now = model.range(&everything).expect("no trouble in a test");
     assert_eq!(reader.keys_total(), now.count.unsigned_abs());
     for revision in model.compacted.max(1)..=model.revision {
+        compare_events(&reader, revision);
         for limit in [0, 3] {
             let mut request = everything.clone();
             (request.revision, request.limit) = (Revision(revision), limit);
@@ -320,6 +377,8 @@ fn run(steps: &[Step]) {
                 }
                 let reader = subject.store().reader();
                 assert_eq!(reader.range(&request), model.range(&request), "{request:?}");
+                let in_pieces = reader.begin_range(&request).map(read_both_ways);
+                assert_eq!(in_pieces, model.range(&request).map(TxnOpResult::Range));
             }
             Step::Read(txn) => {
                 let read = subject.store().reader().txn(txn);
@@ -353,7 +412,12 @@ fn run(steps: &[Step]) {
         model.compacted.max(model.revision - 9).max(1),
         70,
     );
+    subject.flush();
+    let mut compactor = subject.store().compactor();
+    while compactor.step(1 << 20).unwrap() == Pruned::Worked {}
+    let memory = subject.store().reader().memory();
     subject.restart();
+    assert_eq!(subject.store().reader().memory(), memory, "after a restart");
     compare_history(&mut subject, &model);
 }
 

@@ -58,7 +58,10 @@ impl Writer {
         self.store.end_batch();
         (
             applied.revision,
-            applied.result.expect("no trouble in a test"),
+            applied
+                .result
+                .and_then(Response::read)
+                .expect("no trouble in a test"),
         )
     }
 
@@ -253,6 +256,32 @@ fn a_txn_may_look_at_every_key_but_not_over_and_over() {
     }));
     assert_eq!(reader.check_scans(&compares(67)), Ok(0));
     assert_eq!(reader.check_scans(&ranges(earlier(first), 67)), refused);
+}
+
+#[test]
+fn a_response_delays_pruning_until_it_expires() {
+    let mut writer = Writer::new();
+    writer.write_all(0);
+    let (reader, mut compactor) = (writer.store.reader(), writer.store.compactor());
+    let (_, mut lists) = reader
+        .begin_range(&everything())
+        .unwrap()
+        .outline()
+        .unwrap();
+    let (revision, physical) = (writer.write_all(1), false);
+    writer.apply(Op::Compact(Compact { revision, physical }));
+    for is_expired in [false, true] {
+        compactor.expire_responses();
+        while compactor.step(1 << 20).unwrap() == Pruned::Worked {}
+        assert_eq!(reader.is_compacted_physically(revision), is_expired);
+        let value = lists[0].next(1).map(|pairs| pairs[0].value.clone());
+        let expected = if is_expired {
+            Err(kv::Error::Expired)
+        } else {
+            Ok("0".into())
+        };
+        assert_eq!(value, expected);
+    }
 }
 
 #[test]

@@ -108,7 +108,8 @@ impl Runner {
             .apply(entry, &command)
             .expect("no trouble with the disk");
         store.end_batch();
-        applied
+        let result = applied.result.and_then(Response::read);
+        Applied { result, ..applied }
     }
 
     fn apply_raft(&mut self, op: MemberOp, membership: &Membership) -> Applied {
@@ -673,6 +674,7 @@ fn show_applied(applied: &Applied) -> String {
             | Response::Keyspace(_)
             | Response::Alarm { .. },
         ) => "done\n".to_owned(),
+        Ok(Response::Unread(_)) => unreachable!("the caller has read the response"),
         Ok(Response::Compact) => format!("compacted, revision {revision}\n"),
         Ok(Response::Put(result)) => {
             let mut text = format!("put, revision {revision}\n");

@@ -126,6 +126,11 @@ impl Handle {
         self.shared.reader.load_full()
     }
 
+    /// Returns a number that grows while the member's event loop runs, or 0 if there is no loop.
+    pub fn ticks(&self) -> u64 {
+        self.shared.ticks.load(Ordering::Relaxed)
+    }
+
     /// Returns the tracker of free space on the volume that holds the data directory.
     pub fn volume(&self) -> &Volume {
         &self.shared.volume

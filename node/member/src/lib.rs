@@ -33,6 +33,7 @@ pub mod format1;
 mod handle;
 pub mod ids;
 mod lifecycle;
+mod limits;
 pub mod metrics;
 pub mod peer;
 mod reply;
@@ -45,15 +46,17 @@ pub mod transport;
 mod types;
 
 pub use cluster_clock::Reading;
+pub use driver::background::BackgroundThread;
 pub use driver::history::{HISTORY_DIR, RESTORE_DIR, remove_tree};
 pub use handle::Handle;
 pub use lifecycle::error::LifecycleError;
 pub use lifecycle::genesis::{WAL_DIR, from_static_list};
 pub use lifecycle::restore::adopt_history;
 pub use lifecycle::running::Running;
+pub use limits::Limits;
 pub use quorate_base::feature_level::FeatureLevel;
 pub use quorate_kv::Member;
 pub use types::{
     AdminError, Bootstrap, Handover, Join, MemberStatus, MembershipView, Origin, Phase, Recover,
-    RequestError, Role, Versions,
+    RequestError, Resources, Role, Versions,
 };

@@ -132,6 +132,14 @@ families! {
             "Size of the data directory's volume in bytes.";
         pub volume_free_bytes: gauge "quorate_volume_free_bytes"
             "Free bytes on the data directory's volume.";
+        pub disk_stalled: gauge "quorate_disk_stalled"
+            "Whether a write to this member's disk has waited for two election timeouts or more.";
+        pub memory_limit_bytes: gauge "quorate_memory_limit_bytes"
+            "The memory limit from which this member derives its budgets.";
+        pub memory_state_bytes: gauge "quorate_memory_state_bytes"
+            "Estimated memory of the key index and the leases.";
+        pub memory_state_limit_bytes: gauge "quorate_memory_state_limit_bytes"
+            "Memory for the key index and the leases on the smallest member. Writes are rejected above it.";
         pub volume_reserve_bytes: gauge "quorate_volume_reserve_bytes"
             "Reserved bytes on the volume. Writes are rejected when less than this is free.";
         pub settings_reloads: counter_vec "quorate_settings_reloads_total" ["result"]

@@ -3,7 +3,7 @@
 //! These types do not depend on HTTP or gRPC, on how a request is delivered, or on which thread
 //! handles it.
 
-use crate::peer::Capabilities;
+use crate::peer::{Capabilities, ResourceReport};
 use quorate_base::feature_level::FeatureLevel;
 use quorate_kv::Member;
 use std::collections::BTreeMap;
@@ -315,6 +315,19 @@ pub struct MemberStatus {
     pub peers: Vec<PeerView>,
     /// The feature level, and the versions of the members.
     pub versions: Versions,
+    /// The disks and the memory limits of the members.
+    pub resources: Resources,
+}
+
+/// The disks and the memory limits of the members, as one member knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resources {
+    /// The ID and the report of the member that has the least memory for the state.
+    pub smallest: Option<(u64, ResourceReport)>,
+    /// The members whose disks are stalled, which may include this one.
+    pub stalled: Vec<u64>,
+    /// Whether this member sends its clients to the others, because its disk is stalled.
+    pub sheds_clients: bool,
 }
 
 /// The feature level of the cluster and the versions of its members, as one member knows them.

@@ -43,6 +43,8 @@ mod tolerance;
 mod urls;
 
 use crate::{NodeConfig, NodeOptions};
+use quorate_api::units;
+use quorate_member::Limits;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -127,7 +129,18 @@ pub fn parse(
 ) -> Result<Request, UsageError> {
     Ok(match parse_options(called_as, args, env)? {
         // A setting that is added to the options must be reported here if it is dropped.
-        ControlFlow::Continue((NodeOptions { config }, log)) => Request::Run(Box::new(config), log),
+        ControlFlow::Continue((options, mut log)) => {
+            let NodeOptions {
+                config,
+                memory_limit,
+                disk_timeout_ms,
+            } = options;
+            if memory_limit.is_some() || disk_timeout_ms != Limits::DISK_TIMEOUT_MS {
+                let warning = "--memory-limit and --disk-timeout have no effect in this program";
+                log.warnings.push(warning.to_owned());
+            }
+            Request::Run(Box::new(config), log)
+        }
         ControlFlow::Break(text) => Request::Print(text),
     })
 }
@@ -174,8 +187,37 @@ pub fn parse_options(
         }
         build::build(&raw)?
     };
-    let log = observing::log(called_as, raw)?;
-    Ok(ControlFlow::Continue((config.into(), log)))
+    let options = NodeOptions {
+        config,
+        memory_limit: memory_limit(&raw)?,
+        disk_timeout_ms: disk_timeout_ms(&raw)?,
+    };
+    Ok(ControlFlow::Continue((
+        options,
+        observing::log(called_as, raw)?,
+    )))
+}
+
+fn memory_limit(raw: &read::Raw) -> Result<Option<u64>, UsageError> {
+    match raw.text("memory-limit") {
+        "" => Ok(None),
+        text => (units::bytes(text)
+            .filter(|bytes| *bytes >= Limits::MEMORY_BYTES_MIN)
+            .map(Some))
+        .ok_or_else(|| {
+            raw.invalid(
+                "memory-limit",
+                "is not a size of at least 128Mi, such as 2Gi",
+            )
+        }),
+    }
+}
+
+fn disk_timeout_ms(raw: &read::Raw) -> Result<u64, UsageError> {
+    match raw.duration_ms("disk-timeout")? {
+        1..5000 => Err(raw.invalid("disk-timeout", "must be at least 5s, or 0 to wait forever")),
+        ms => Ok(ms),
+    }
 }
 
 /// The text of `--version`; the first line has etcd's form, which tools parse.

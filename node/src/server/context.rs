@@ -6,7 +6,7 @@ use crate::server::conn::secure::HANDSHAKES_MAX;
 use crate::server::grpc::methods::Methods;
 use crate::server::grpc::spans::Spans;
 use crate::server::http::origin::Hosts;
-use crate::service::{INFLIGHT_REQUESTS_MAX, Service};
+use crate::service::{Service, Status, errors};
 use crate::settings::Settings;
 use quorate_api::limits::REQUEST_OVERHEAD_BYTES;
 use quorate_member::metrics::Metrics;
@@ -15,13 +15,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Concurrent streams of one HTTP/2 connection, however much more the configuration allows: what
-/// is left of [`INFLIGHT_REQUESTS_MAX`] is for others.
+/// Concurrent streams of one HTTP/2 connection, however much more the configuration allows.
 pub const CONCURRENT_STREAMS_MAX: u32 = 8192;
-const _: () = assert!((CONCURRENT_STREAMS_MAX as usize) < INFLIGHT_REQUESTS_MAX);
+/// How often the server checks whether the member wants its clients sent away.
+const SHEDDING_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -89,6 +89,8 @@ pub struct Context {
     pub handshakes: Arc<Semaphore>,
     pub spans: Option<Spans>,
     pub shutdown: CancellationToken,
+    /// Whether clients are sent to the other members, because this one's disk is stalled.
+    pub sheds_clients: watch::Sender<bool>,
 }
 
 impl Context {
@@ -108,7 +110,29 @@ impl Context {
             settings: Arc::clone(service.settings()),
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             shutdown,
+            sheds_clients: watch::Sender::new(false),
             service,
+        }
+    }
+
+    /// Keeps `sheds_clients` up to date. It never returns.
+    pub async fn follow_shedding(&self) {
+        loop {
+            let sheds = self.service.member().resources.sheds_clients;
+            self.sheds_clients
+                .send_if_modified(|it| std::mem::replace(it, sheds) != sheds);
+            tokio::time::sleep(SHEDDING_INTERVAL).await;
+        }
+    }
+
+    /// Waits until clients must leave, because the server stops or sheds them. Returns the reason.
+    pub fn dismissal(&self) -> impl Future<Output = Status> + Send + use<> {
+        let (shutdown, mut sheds) = (self.shutdown.clone(), self.sheds_clients.subscribe());
+        async move {
+            tokio::select! {
+                Ok(_) = sheds.wait_for(|sheds| *sheds) => errors::DISK_STALLED,
+                () = shutdown.cancelled() => errors::STOPPED,
+            }
         }
     }
 

@@ -23,6 +23,7 @@ mod context;
 pub(crate) mod grpc;
 mod http;
 mod percent;
+mod pieces;
 #[cfg(test)]
 mod tests;
 
@@ -191,6 +192,8 @@ impl Worker {
                 stop.run_until_cancelled(grpc::spans::export(context.spans.as_ref()))
                     .await
             });
+            let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
+            tasks.spawn(async move { stop.run_until_cancelled(context.follow_shedding()).await });
             for listener in acceptor.listeners.clients {
                 let (context, permits) = (Arc::clone(&self.context), Arc::clone(&acceptor.permits));
                 let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());
@@ -272,6 +275,8 @@ async fn accept(
             () = shutdown.cancelled() => return,
         };
         let stream = match accepted {
+            // Only a failed connection makes etcd's Go client stop sending writes here.
+            Ok(_) if *context.sheds_clients.borrow() => continue,
             Ok(stream) => stream,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
@@ -287,8 +292,8 @@ async fn accept(
                 tracing::warn!(
                     connections = context.config.connections_max,
                     "rejected a client connection: the connection limit is reached, and no \
-                     connection is idle. Raise the open file limit, or look for a client that \
-                     opens too many connections"
+                     connection is idle. Raise the open file limit or the memory limit, or look for \
+                     a client that opens too many connections"
                 );
             }
             continue;

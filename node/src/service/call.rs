@@ -3,11 +3,13 @@
 use super::budget::Share;
 use super::errors::{self, Status};
 use super::keyspace::{Tenant, Tenants};
-use super::overload::{Admission, RECEIVED_BYTES_MAX, UNSENT_BYTES_MAX, WATCHING_BYTES_MAX};
+use super::overload::Admission;
+use super::response::Lists;
+use super::space::growth_bytes_max;
 use super::timers::Timers;
 use super::watch::hub::Hub;
 use crate::backup::Backups;
-use crate::config::{Comparing, NodeConfig, Start, Tokens};
+use crate::config::{Comparing, NodeConfig, REQUEST_BYTES_MAX, Start, Tokens};
 use crate::jwt::Jwt;
 use crate::settings::Settings;
 use prometheus::IntCounter;
@@ -17,7 +19,7 @@ use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::auth::Credentials;
 use quorate_kv::{Caller, Identity, Reader};
 use quorate_member::metrics::Metrics;
-use quorate_member::{Handle, MemberStatus, Phase, RequestError};
+use quorate_member::{Handle, Limits, MemberStatus, Phase, RequestError};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -48,12 +50,10 @@ pub struct Config {
     pub history_authors: bool,
     /// A peer that was silent for longer counts as unhealthy, ms.
     pub contact_ms_max: u64,
-    /// Usually `RECEIVED_BYTES_MAX`; small in tests.
-    pub received_bytes_max: usize,
-    /// Usually `UNSENT_BYTES_MAX`; small in tests.
-    pub unsent_bytes_max: usize,
-    /// Usually `WATCHING_BYTES_MAX`; small in tests.
-    pub watching_bytes_max: usize,
+    /// The memory budgets.
+    pub limits: Limits,
+    /// A larger response is sent in pieces, if its caller accepts them.
+    pub whole_bytes_max: usize,
     /// So many watchers of one key are a crowd; few in tests.
     pub watch_crowd: usize,
     /// The Raft election timeout, in milliseconds.
@@ -84,15 +84,18 @@ pub struct Config {
 
 impl Config {
     /// Derives the service settings from `node`. The caller sets `jwt` and `backups`.
-    pub fn of(node: &NodeConfig) -> Self {
+    pub fn of(node: &NodeConfig, mut limits: Limits) -> Self {
+        // One connection may hold half, and the largest request is larger in JSON.
+        limits.received_bytes = limits
+            .received_bytes
+            .max(4 * node.max_request_bytes.min(REQUEST_BYTES_MAX));
         Self {
             epoch: node.epoch,
             max_txn_ops: node.max_txn_ops,
             history_authors: node.history_authors,
             contact_ms_max: 2 * node.election_ms,
-            received_bytes_max: RECEIVED_BYTES_MAX,
-            unsent_bytes_max: UNSENT_BYTES_MAX,
-            watching_bytes_max: WATCHING_BYTES_MAX,
+            limits,
+            whole_bytes_max: limits.unsent_bytes / 16,
             watch_crowd: WATCH_CROWD,
             election_ms: node.election_ms,
             bcrypt_cost: node.bcrypt_cost,
@@ -146,6 +149,10 @@ pub struct Service {
     /// What the smallest write would have added that was refused for want of room, and would be
     /// again; `u64::MAX` for none.
     pub(super) refused_bytes: AtomicU64,
+    /// The bytes by which further writes in flight may grow the state.
+    pub(super) growing: Semaphore,
+    /// Whether the last write found the memory full. Only a change is logged.
+    pub(super) was_memory_full: AtomicBool,
     /// Calls by the API that their clients were made for, in the order of [`ApiVersion::LABELS`].
     pub(super) api_versions: [IntCounter; ApiVersion::LABELS.len()],
 }
@@ -177,6 +184,8 @@ impl Service {
             api_versions: ApiVersion::LABELS
                 .map(|label| requests.with_label_values(&["unary", label])),
             refused_bytes: AtomicU64::new(u64::MAX),
+            growing: Semaphore::new(growth_bytes_max(config.limits.state_bytes) as usize),
+            was_memory_full: AtomicBool::new(false),
             config,
             handle,
             clock,
@@ -359,6 +368,7 @@ impl Client {
         Call {
             client: self,
             terms,
+            lists: None,
         }
     }
 
@@ -427,4 +437,6 @@ impl ApiVersion {
 pub struct Call<'a> {
     pub(super) client: &'a Client,
     pub(super) terms: Terms,
+    /// Set by [`Call::in_pieces`].
+    pub(super) lists: Option<&'a OnceLock<Lists>>,
 }

@@ -218,6 +218,18 @@ pub const KEYSPACE_REROUTING: Status = Status::fixed(
     "quorate: this keyspace is changing the partition of this key; try again",
 );
 
+/// Ends the streams of a member that sends its clients to the others.
+pub const DISK_STALLED: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member's disk is stalled; use another endpoint",
+);
+
+/// Ends a watch stream that has waited too long for memory.
+pub const WATCH_WITHOUT_MEMORY: Status = Status::fixed(
+    Code::Unavailable,
+    "quorate: this member has no free memory for watch events; start the watch again",
+);
+
 /// Ends a watch stream whose client has joined or left a keyspace, or whose partition has changed.
 pub const KEYSPACE_CHANGED: Status = Status::fixed(
     Code::Unavailable,
@@ -255,7 +267,9 @@ impl From<kv::Error> for Status {
                 Self::new(Code::InvalidArgument, format!("quorate: {error}"))
             }
             // Another member may well be able to.
-            kv::Error::Unreadable(_) => Self::new(Code::Unavailable, format!("quorate: {error}")),
+            kv::Error::Unreadable(_) | kv::Error::Expired => {
+                Self::new(Code::Unavailable, format!("quorate: {error}"))
+            }
         }
     }
 }

@@ -182,6 +182,9 @@ impl Service {
 
     async fn has_quorum(&self) -> Result<(), String> {
         self.has_state()?;
+        if self.member().resources.sheds_clients {
+            return Err(super::errors::DISK_STALLED.message.into_owned());
+        }
         match within(&*self.clock, QUORUM_TIMEOUT, self.handle.read_barrier()).await {
             Some(Ok(())) => Ok(()),
             Some(Err(error)) => Err(error.to_string()),

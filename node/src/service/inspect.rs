@@ -4,9 +4,9 @@
 
 use super::call::{Briefing, Call, Client, Service, Terms};
 use super::errors::{Code, Status};
-use super::kv::reserve;
 use super::maintenance::Standing;
 use super::permissions::Request;
+use super::response::reserve;
 use super::timers::SlowRequest;
 use bytes::Bytes;
 use futures_util::future::join_all;

@@ -4,31 +4,21 @@
 //! calls share come first, then the quota, then the request's fields, and finally the checks of the
 //! member and the state machine.
 
-use super::budget::{Held, SMALL_BYTES};
 use super::call::{Call, Client, Service};
-use super::errors::{self, Code, Status};
-use super::keyspace::{Prepaid, Scope};
-use super::maintenance::Shortage;
+use super::errors::{Code, Status};
+use super::keyspace::Scope;
 use super::permissions::Request;
+use super::response::{Room, SHORT};
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_kv::keyspace::KeyspaceOp;
 use quorate_kv::{
-    Alarm, AlarmKind, Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult,
-    RangeRequest, RangeResult, Reader, Reads, Response, Revision, Txn, TxnOp, TxnResult, Weight,
-    quota, validate,
+    Compact, DeleteRange, DeleteRangeResult, Interval, Op, Put, PutResult, RangeRequest,
+    RangeResult, Response, Revision, Txn, TxnOp, TxnOpResult, TxnResult, quota, validate,
 };
 use quorate_member::MemberStatus;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// An answer that takes more is made away from the threads that serve, so that it does not delay
-/// the requests of others.
-const SHORT: Weight = Weight {
-    keys: 512,
-    bytes: 256 << 10,
-};
 
 /// How often a physical compaction is looked at until it is done.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,7 +34,7 @@ impl Call<'_> {
         let entered = self.enter(Request::Range(&request)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Quorum, request.interval.start().clone());
-        let answer = range(self.client, &entered.scope, &mut stopwatch, request, make).await;
+        let answer = range(self, &entered.scope, &mut stopwatch, request, make).await;
         stopwatch.stop(Timed::Range, &answer);
         answer
     }
@@ -53,7 +43,7 @@ impl Call<'_> {
     pub async fn put(self, put: Put) -> Result<(Revision, PutResult), Status> {
         let entered = self.enter(Request::Put(&put)).await?;
         let mut stopwatch = Stopwatch::start(self.client, Phase::Check, put.key.clone());
-        let answer = write_put(self.client, &entered.scope, &mut stopwatch, put).await;
+        let answer = write_put(self, &entered.scope, &mut stopwatch, put).await;
         stopwatch.stop(Timed::Put, &answer);
         answer
     }
@@ -66,7 +56,7 @@ impl Call<'_> {
         let entered = self.enter(Request::DeleteRange(&delete)).await?;
         let mut stopwatch =
             Stopwatch::start(self.client, Phase::Check, delete.interval.start().clone());
-        let answer = write_delete(self.client, &entered.scope, &mut stopwatch, delete).await;
+        let answer = write_delete(self, &entered.scope, &mut stopwatch, delete).await;
         stopwatch.stop(Timed::DeleteRange, &answer);
         answer
     }
@@ -80,12 +70,12 @@ impl Call<'_> {
         let (kind, answer) = if txn.is_read_only() {
             (
                 Timed::ReadonlyTxn,
-                read_txn(self.client, &entered.scope, &mut stopwatch, txn).await,
+                read_txn(self, &entered.scope, &mut stopwatch, txn).await,
             )
         } else {
             (
                 Timed::Txn,
-                write_txn(self.client, &entered.scope, &mut stopwatch, txn).await,
+                write_txn(self, &entered.scope, &mut stopwatch, txn).await,
             )
         };
         stopwatch.stop(kind, &answer);
@@ -121,13 +111,13 @@ impl Call<'_> {
 }
 
 async fn range<T: Send + 'static>(
-    client: &Client,
+    call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut request: RangeRequest,
     make: impl FnOnce(RangeResult, &MemberStatus) -> T + Send + 'static,
 ) -> Result<T, Status> {
-    let service = &client.service;
+    let (client, service) = (call.client, &call.client.service);
     service.metrics.server.range_ops.inc();
     validate::range(&request)?;
     scope.inbound(&mut request);
@@ -139,24 +129,21 @@ async fn range<T: Send + 'static>(
         stopwatch.enter(Phase::Read);
         return Ok(make(scope.outbound(reader.range(&request)?)?, &member));
     }
-    stopwatch.enter(Phase::Room);
-    let room = room(client, scope, &reader, &request).await?;
-    stopwatch.enter(Phase::Read);
-    let (scope, prepaid) = (scope.clone(), room.prepaid);
-    let work = move || {
-        let result = scope.outbound_prepaid(reader.range(&request)?, prepaid)?;
-        Ok(make(result, &member))
+    let unread = reader.begin_range(&request)?;
+    let make = move |result| match result {
+        TxnOpResult::Range(result) => Ok(make(result, &member)),
+        other => Err(mismatch(&other)),
     };
-    answer(client, room, work).await
+    Box::pin(call.respond(scope, stopwatch, unread, None, make)).await?
 }
 
 async fn write_put(
-    client: &Client,
+    call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut put: Put,
 ) -> Result<(Revision, PutResult), Status> {
-    let service = &client.service;
+    let service = &call.client.service;
     count_put(service, &put);
     let admitted = scope.admit_write(service, quota::put_cost(&put)).await;
     if admitted.is_err() {
@@ -167,55 +154,50 @@ async fn write_put(
     service.check_quota(quota::put_cost(&put)).await?;
     validate::put(&put)?;
     scope.inbound(&mut put);
-    let (_held, prepaid) = if put.prev_kv {
+    let mut room = Room::default();
+    if put.prev_kv {
         stopwatch.enter(Phase::Room);
-        room_for_write(client, scope, &put).await?
-    } else {
-        (None, Prepaid::default())
-    };
-    stopwatch.enter(Phase::Quorum);
-    let op = Op::Put(put);
-    scope.charge_copies(service, &op);
-    match propose(client, op).await? {
-        (revision, Response::Put(result)) => {
-            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
-        }
+        room = call.room_for_write(scope, &put).await?;
+    }
+    let applied = propose(call.client, charged(call, scope, stopwatch, Op::Put(put))).await?;
+    match read_response(call, scope, stopwatch, applied, room).await? {
+        (revision, Response::Put(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
 async fn write_delete(
-    client: &Client,
+    call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut delete: DeleteRange,
 ) -> Result<(Revision, DeleteRangeResult), Status> {
-    let service = &client.service;
-    service.metrics.server.delete_ops.inc();
+    call.client.service.metrics.server.delete_ops.inc();
     validate::delete_range(&delete)?;
     scope.inbound(&mut delete);
-    let (_held, prepaid) = if delete.prev_kv {
+    let mut room = Room::default();
+    if delete.prev_kv {
         stopwatch.enter(Phase::Room);
-        room_for_write(client, scope, &delete).await?
-    } else {
-        (None, Prepaid::default())
-    };
-    stopwatch.enter(Phase::Quorum);
-    match propose(client, Op::DeleteRange(delete)).await? {
-        (revision, Response::DeleteRange(result)) => {
-            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
-        }
+        room = call.room_for_write(scope, &delete).await?;
+    }
+    let applied = propose(
+        call.client,
+        charged(call, scope, stopwatch, Op::DeleteRange(delete)),
+    )
+    .await?;
+    match read_response(call, scope, stopwatch, applied, room).await? {
+        (revision, Response::DeleteRange(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
 async fn write_txn(
-    client: &Client,
+    call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
-    let service = &client.service;
+    let service = &call.client.service;
     let cost_bytes = quota::txn_cost(&txn);
     let _pending = scope.admit_write(service, cost_bytes).await?;
     service.check_quota(cost_bytes).await?;
@@ -225,124 +207,70 @@ async fn write_txn(
         reader.check_scans(&txn)?;
     }
     stopwatch.enter(Phase::Room);
-    let (_held, prepaid) = room_for_write(client, scope, &txn).await?;
-    stopwatch.enter(Phase::Quorum);
-    let op = Op::Txn(txn);
-    scope.charge_copies(service, &op);
-    match propose(client, op).await? {
-        (revision, Response::Txn(result)) => {
-            Ok((revision, scope.outbound_prepaid(result, prepaid)?))
-        }
+    let room = call.room_for_write(scope, &txn).await?;
+    let applied = propose(call.client, charged(call, scope, stopwatch, Op::Txn(txn))).await?;
+    match read_response(call, scope, stopwatch, applied, room).await? {
+        (revision, Response::Txn(result)) => Ok((revision, result)),
         (_, other) => Err(mismatch(&other)),
     }
 }
 
+/// Charges a keyspace for a change of keys that is about to be proposed.
+fn charged(call: Call<'_>, scope: &Scope, stopwatch: &mut Stopwatch<'_>, op: Op) -> Op {
+    stopwatch.enter(Phase::Quorum);
+    scope.charge_copies(&call.client.service, &op);
+    op
+}
+
+/// Reads the keys and values of a write's response.
+async fn read_response(
+    call: Call<'_>,
+    scope: &Scope,
+    stopwatch: &mut Stopwatch<'_>,
+    applied: (Revision, Response),
+    room: Room,
+) -> Result<(Revision, Response), Status> {
+    let (revision, unread) = match applied {
+        (revision, Response::Unread(unread)) => (revision, *unread),
+        complete => return Ok(complete),
+    };
+    let response = call.respond(scope, stopwatch, unread, Some(room), Response::of_write);
+    let response = Box::pin(response).await.map_err(|cause| {
+        let why = cause.message.trim_start_matches("quorate: ");
+        let text = format!("quorate: the write was applied at revision {revision}, but {why}");
+        Status::new(Code::Unavailable, text)
+    })?;
+    Ok((revision, response))
+}
+
 async fn read_txn(
-    client: &Client,
+    call: Call<'_>,
     scope: &Scope,
     stopwatch: &mut Stopwatch<'_>,
     mut txn: Txn,
 ) -> Result<(Revision, TxnResult), Status> {
-    let service = &client.service;
+    let (client, service) = (call.client, &call.client.service);
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);
     stopwatch.enter(Phase::Quorum);
     service.before_read(txn.is_serializable()).await?;
-    stopwatch.enter(Phase::Room);
-    let reader = client.reader(Request::Txn(&txn))?;
-    let scanned = reader.check_scans(&txn)?;
-    let mut room = room(client, scope, &reader, &txn).await?;
-    room.is_short &= scanned <= SHORT.keys;
     stopwatch.enter(Phase::Read);
-    let prepaid = room.prepaid;
-    let (revision, result) = answer(client, room, move || Ok(reader.txn(&txn)?)).await?;
-    Ok((revision, scope.outbound_prepaid(result, prepaid)?))
-}
-
-struct Room {
-    is_short: bool,
-    /// `None` for what is counted once it is there, which is soon enough for one short answer.
-    held: Option<Held>,
-    prepaid: Prepaid,
-}
-
-/// Waits until the answer to a read may be made.
-async fn room(
-    client: &Client,
-    scope: &Scope,
-    reader: &Arc<Reader>,
-    reads: &impl Reads,
-) -> Result<Room, Status> {
-    let weight = weigh(client, reader, reads).await?;
-    let prepaid = scope.admit_response(weight.bytes).await?;
-    let is_short = weight.is_within(SHORT);
-    let held = if is_short && !client.unsent.is_used_up() {
-        None
+    let reader = client.reader(Request::Txn(&txn))?;
+    let is_short = reader.check_scans(&txn)? <= SHORT.keys;
+    let begin = move || Ok(reader.begin_txn(&txn)?);
+    let (revision, unread) = if is_short {
+        begin()
     } else {
-        reserve(client, weight.bytes).await?
-    };
-    Ok(Room {
-        is_short,
-        held,
-        prepaid,
-    })
-}
-
-/// Waits until a write may be proposed whose answer has keys in it. Many such answers are made at
-/// once, and not by us, so each is counted before.
-async fn room_for_write(
-    client: &Client,
-    scope: &Scope,
-    reads: &impl Reads,
-) -> Result<(Option<Held>, Prepaid), Status> {
-    let Some(reader) = client.service.handle.reader() else {
-        return Ok((None, Prepaid::default()));
-    };
-    let bytes = weigh(client, &reader, reads).await?.bytes;
-    let prepaid = scope.admit_response(bytes).await?;
-    Ok((reserve(client, bytes).await?, prepaid))
-}
-
-async fn weigh(
-    client: &Client,
-    reader: &Arc<Reader>,
-    reads: &impl Reads,
-) -> Result<Weight, Status> {
-    let weight = reader.weigh(reads, SHORT);
-    if weight.is_within(SHORT) {
-        return Ok(weight);
+        client.offload(begin).await
+    }?;
+    match Box::pin(call.respond(scope, stopwatch, unread, None, |result| result)).await? {
+        TxnOpResult::Txn(result) => Ok((revision, result)),
+        other => Err(mismatch(&other)),
     }
-    let (reader, reads) = (Arc::clone(reader), reads.clone());
-    let whole = move || Ok(reader.weigh(&reads, Weight::MAX));
-    client.offload(whole).await
-}
-
-/// Reserves memory for a response of this size. A small one needs none.
-pub(super) async fn reserve(client: &Client, bytes: u64) -> Result<Option<Held>, Status> {
-    let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-    if bytes <= SMALL_BYTES {
-        return Ok(None);
-    }
-    // While it is made, it is there twice: as values and as bytes for the wire.
-    let held = client.unsent.wait(bytes.saturating_mul(2)).await;
-    held.map(Some).ok_or(errors::TOO_MANY_REQUESTS)
-}
-
-async fn answer<T: Send + 'static>(
-    client: &Client,
-    room: Room,
-    make: impl FnOnce() -> Result<T, Status> + Send + 'static,
-) -> Result<T, Status> {
-    if room.is_short {
-        return make();
-    }
-    let counted = move || Ok((make()?, room.held));
-    // The room is kept until the answer is here, and then counted by what it has become.
-    let (answer, _held) = client.offload(counted).await?;
-    Ok(answer)
 }
 
 pub(super) async fn propose(client: &Client, op: Op) -> Result<(Revision, Response), Status> {
+    let _growing = client.service.admit_growth(&op).await?;
     let handle = &client.service.handle;
     let applied = handle
         .propose_as(client.author(), client.credentials.clone(), op)
@@ -358,64 +286,6 @@ impl Service {
             self.awake().await;
         }
         Ok(())
-    }
-
-    /// Refuses what would take the history to its quota, or what adds to a disk that is nearly
-    /// full.
-    pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
-        let Some(shortage) = self.shortage_for(cost_bytes) else {
-            return Ok(());
-        };
-        let alarm = Alarm {
-            kind: AlarmKind::NoSpace,
-            member: self.member().member_id,
-        };
-        if self.config.quota_alarm
-            && matches!(shortage, Shortage::Quota { .. })
-            && !self.alarms().contains(&alarm)
-        {
-            // Should this fail, the next refusal raises it.
-            let _ = Box::pin(self.handle.propose(Op::Alarm {
-                alarm,
-                raised: true,
-            }))
-            .await;
-        }
-        self.refused_bytes.fetch_min(cost_bytes, Ordering::Relaxed);
-        Err(errors::NO_SPACE)
-    }
-
-    /// Why writes are refused: until one would fit that was as small as the smallest refused.
-    pub(super) fn shortage(&self) -> Option<Shortage> {
-        let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
-        let smallest = if refused_bytes == u64::MAX {
-            1
-        } else {
-            refused_bytes
-        };
-        let shortage = self.shortage_for(smallest);
-        if shortage.is_none() {
-            self.refused_bytes.store(u64::MAX, Ordering::Relaxed);
-        }
-        shortage
-    }
-
-    pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
-        let volume = self.handle.volume();
-        if cost_bytes > 0 && volume.is_short() {
-            let space = volume.space();
-            return Some(Shortage::Disk {
-                free_bytes: space.free_bytes,
-                total_bytes: space.total_bytes,
-            });
-        }
-        let quota_bytes = self.settings.quota_backend_bytes()?;
-        let sizes = self.handle.reader()?.sizes();
-        let refused = quota::check(cost_bytes, sizes, quota_bytes).is_err();
-        refused.then_some(Shortage::Quota {
-            in_use_bytes: sizes.in_use,
-            quota_bytes,
-        })
     }
 }
 

@@ -2,8 +2,9 @@
 
 use super::call::Call;
 use super::errors::{self, Status};
-use super::kv::{mismatch, propose, reserve};
+use super::kv::{mismatch, propose};
 use super::permissions::Request;
+use super::response::reserve;
 use super::timers::{Phase, Stopwatch, Timed};
 use bytes::Bytes;
 use quorate_kv::{Interval, LeaseId, LeaseOp, Op, Response, Revision, quota};
@@ -12,8 +13,9 @@ use std::sync::Arc;
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
 
-/// The memory that a key or an ID takes in a response, besides the bytes of the key.
+/// The memory that a key and an ID take in a response, besides the bytes of the key.
 const KEY_BYTES: u64 = 32;
+const ID_BYTES: u64 = 16;
 
 /// How a lease stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,9 +155,8 @@ impl Call<'_> {
         if let Some(keyspace) = entered.scope.keyspace() {
             reader = Arc::new(reader.confined_to(Arc::clone(keyspace)));
         }
-        let count = reader.leases().len() as u64;
-        let _reserved = reserve(self.client, count * KEY_BYTES).await?;
-        let ids = reader.leases().into_iter().map(|(id, _)| id);
-        Ok((reader.revision(), ids.collect()))
+        let count = reader.visible_lease_ids().len() as u64;
+        let _reserved = reserve(self.client, count * ID_BYTES).await?;
+        Ok((reader.revision(), reader.visible_lease_ids()))
     }
 }

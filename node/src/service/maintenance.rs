@@ -4,6 +4,7 @@ use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
 use super::kv::propose;
 use super::permissions::Request;
+use super::space::Shortage;
 use crate::config::QUOTA_BYTES_DEFAULT;
 use quorate_base::env::Space;
 use quorate_base::feature_level::FeatureLevel;
@@ -35,21 +36,6 @@ pub struct Stored {
     pub in_use_bytes: u64,
 }
 
-/// What there is too little of for a write. Deletions and compaction are always possible.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Shortage {
-    #[error(
-        "quorate: the database uses {in_use_bytes} bytes of its {quota_bytes}-byte quota: delete \
-         keys and compact, or raise the quota"
-    )]
-    Quota { in_use_bytes: u64, quota_bytes: u64 },
-    #[error(
-        "quorate: only {free_bytes} of {total_bytes} bytes are free on the disk, and they are \
-         reserved for deletes and compaction: free up disk space, or use a larger disk"
-    )]
-    Disk { free_bytes: u64, total_bytes: u64 },
-}
-
 impl Standing {
     /// A wrong clock is not among the errors, because the member still serves.
     pub fn clock_warning(&self) -> Option<String> {
@@ -66,6 +52,31 @@ impl Standing {
         }
     }
 
+    /// Names the members whose disks are stalled. They still serve, so this is not an error.
+    pub fn disk_warning(&self) -> Option<String> {
+        let stalled = &self.member.resources.stalled;
+        let members = self
+            .member
+            .members
+            .iter()
+            .filter(|it| stalled.contains(&it.id));
+        let names = Vec::from_iter(members.map(|it| format!("{} ({:x})", it.name, it.id)));
+        (!names.is_empty()).then(|| {
+            format!(
+                "the disk of {} is stalled, so it makes no write durable. Stop no other member \
+                 until it has recovered or has been replaced",
+                names.join(" and ")
+            )
+        })
+    }
+
+    pub fn has_stalled_disk(&self) -> bool {
+        self.member
+            .resources
+            .stalled
+            .contains(&self.member.member_id)
+    }
+
     pub fn errors(&self) -> Vec<String> {
         let mut errors = Vec::new();
         if self.member.leader == 0 {
@@ -76,6 +87,9 @@ impl Standing {
             errors.push(format!("quorate: this node is {}", phase.as_str()));
         } else if self.stored.is_none() {
             errors.push(errors::STATE_NOT_OPEN.message.into_owned());
+        }
+        if self.member.resources.sheds_clients {
+            errors.push(errors::DISK_STALLED.message.into_owned());
         }
         for Alarm { kind, member } in &self.alarms {
             errors.push(format!("memberID:{member} alarm:{}", kind.name()));

@@ -17,6 +17,11 @@ impl Service {
         of.clock_skew.set(standing.clock_skew_ms / 1000);
         of.timestamp_lead
             .set(signed(standing.timestamp_lead_ms / 1000));
+        of.disk_stalled.set(standing.has_stalled_disk().into());
+        of.memory_limit_bytes
+            .set(signed(self.config.limits.memory_bytes));
+        of.memory_state_limit_bytes
+            .set(signed(self.memory_limit().state_bytes));
         let comparison = self.config.comparison;
         for (name, stage, is_on) in [
             ("InitialCorruptCheck", "ALPHA", comparison.at_start),
@@ -37,6 +42,7 @@ impl Service {
         }
         if let Some(reader) = self.handle.reader() {
             of.auth_revision.set(signed(reader.auth().status.revision));
+            of.memory_state_bytes.set(signed(reader.memory().bytes));
             self.update_keyspace_metrics(&reader);
         }
         let gauges = [

@@ -15,8 +15,9 @@
 //! anyway. The server converts etcd's messages to these values, so a request has no third
 //! representation.
 //!
-//! Reading order: `call`, `kv`, `watch`, `lease`, `election`, `cluster`, `maintenance`, `history`,
-//! `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `overload`, `budget`.
+//! Reading order: `call`, `kv`, `response`, `watch`, `lease`, `election`, `cluster`, `maintenance`,
+//! `history`, `backup`, `keyspace`, `inspect`, `health`, `admin`; then `errors`, `overload`,
+//! `space`, `budget`.
 //!
 //! Must not know: messages, frames, HTTP, Raft, disks, or any clock other than `env::Clock`.
 
@@ -40,7 +41,9 @@ mod metrics;
 mod overload;
 mod permissions;
 mod range_stream;
+mod response;
 mod snapshot;
+mod space;
 mod startup;
 mod timers;
 mod watch;
@@ -53,9 +56,10 @@ pub use election::Claim;
 pub use errors::{Code, Status};
 pub use health::{Check, Probe};
 pub use inspect::{ListedClaim, ListedLease, Rights};
-pub use maintenance::{Shortage, Standing};
-pub use overload::INFLIGHT_REQUESTS_MAX;
+pub use maintenance::Standing;
 pub use range_stream::Pages;
+pub use response::{List, Lists, Piece};
+pub use space::Shortage;
 pub use timers::SlowRequest;
 pub use watch::stream::WatchStream;
 pub use watch::types::{SharedEvent, Watch, WatchPayload, WatchResponse};

@@ -7,31 +7,18 @@ use super::call::Config;
 use super::errors::{self, Status};
 use prometheus::IntCounter;
 use quorate_base::env::Clock;
+use quorate_member::Limits;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// Client requests under way at once, over all connections. Beyond, requests are refused early
-/// with `too many requests`; nothing was done then.
-pub const INFLIGHT_REQUESTS_MAX: usize = 32_768;
 
 /// The requests that a connection may always have in flight, so that others cannot starve it.
 const ALLOWED_REQUESTS: usize = 8;
 
-/// Bytes of the small requests under way at once, which came in one piece.
-pub const INFLIGHT_BYTES_MAX: usize = 128 << 20;
-
-/// Bytes of larger requests, from the first one that arrives to the answer. See `budget` for what
-/// one connection may have of it.
-pub const RECEIVED_BYTES_MAX: usize = 256 << 20;
-
-/// Bytes of answers that clients have not taken yet, and of those being made.
-pub const UNSENT_BYTES_MAX: usize = 256 << 20;
-
-/// Bytes of watchers, and of the events that wait for them. The events get a quarter.
-pub const WATCHING_BYTES_MAX: usize = 512 << 20;
-
 pub(super) struct Admission {
+    /// Beyond these limits, a request is rejected with `too many requests`, and has no effect.
+    limits: Limits,
     requests: AtomicUsize,
+    /// The bytes of the requests that came in one piece.
     bytes: AtomicUsize,
     /// Requests that do not come in one piece.
     pub(super) received: Arc<Budget>,
@@ -56,13 +43,14 @@ impl Admission {
         let evicting =
             |bytes_max| Budget::counting(bytes_max, Arc::clone(clock), Some(evictions.clone()));
         Self {
+            limits: config.limits,
             requests: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
-            received: evicting(config.received_bytes_max),
-            watching: Budget::new(config.watching_bytes_max / 4 * 3, Arc::clone(clock)),
-            events: Budget::new(config.watching_bytes_max / 4, Arc::clone(clock)),
+            received: evicting(config.limits.received_bytes),
+            watching: Budget::new(config.limits.watching_bytes / 4 * 3, Arc::clone(clock)),
+            events: Budget::new(config.limits.watching_bytes / 4, Arc::clone(clock)),
             unlimited: Budget::new(usize::MAX, Arc::clone(clock)),
-            unsent: evicting(config.unsent_bytes_max),
+            unsent: evicting(config.limits.unsent_bytes),
         }
     }
 
@@ -81,7 +69,9 @@ impl Admission {
             of_connection,
             bytes,
         };
-        if !is_allowed && (requests > INFLIGHT_REQUESTS_MAX || total > INFLIGHT_BYTES_MAX) {
+        if !is_allowed
+            && (requests > self.limits.requests || total > self.limits.small_request_bytes)
+        {
             return Err(errors::TOO_MANY_REQUESTS);
         }
         Ok(admitted)
@@ -114,18 +104,26 @@ mod tests {
     #[test]
     fn what_does_not_fit_is_refused_and_room_comes_back() {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let config = Config::of(&crate::config::NodeConfig::managed("solo", "unused"));
+        let config = Config::of(
+            &crate::config::NodeConfig::managed("solo", "unused"),
+            Limits::default(),
+        );
         let admission = Admission::new(&config, &clock, &IntCounter::new("a", "a").unwrap());
         let (busy, quiet) = (AtomicUsize::new(ALLOWED_REQUESTS), AtomicUsize::new(0));
-        let first = admission.enter(&busy, INFLIGHT_BYTES_MAX - 1).unwrap();
+        let first = admission
+            .enter(&busy, config.limits.small_request_bytes - 1)
+            .unwrap();
         assert_eq!(
             admission.enter(&busy, 2).err(),
             Some(errors::TOO_MANY_REQUESTS)
         );
-        assert_eq!(admission.inflight(), (1, INFLIGHT_BYTES_MAX - 1));
+        assert_eq!(
+            admission.inflight(),
+            (1, config.limits.small_request_bytes - 1)
+        );
         drop(first);
         assert_eq!(admission.inflight(), (0, 0));
-        let all: Vec<_> = (0..INFLIGHT_REQUESTS_MAX)
+        let all: Vec<_> = (0..config.limits.requests)
             .map(|_| admission.enter(&busy, 0).unwrap())
             .collect();
         assert_eq!(

@@ -352,7 +352,11 @@ async fn identity(mut client: Client) -> Result<Answer, Status> {
             problem: Some(answer.config_problem).filter(|problem| !problem.is_empty()),
         },
         certificates: answer.certificates.into_iter().map(port).collect(),
+        is_disk_stalled: room.disk_stalled,
         shortage: match room.shortage() {
+            _ if room.exhausted_memory > 0 => Some(Shortage::Memory {
+                bytes: room.exhausted_memory,
+            }),
             pb::Shortage::Unspecified => None,
             pb::Shortage::Quota => Some(Shortage::Quota { bytes: room.quota }),
             pb::Shortage::Disk => Some(Shortage::Disk { bytes: room.disk }),

@@ -358,6 +358,9 @@ fn storage_ready(facts: &Facts, inputs: &Inputs) -> Finding {
     if let Some(message) = room::shortage(facts, inputs) {
         return finding(type_, "False", "NoSpace", message);
     }
+    if let Some(message) = room::stalled_disks(facts, inputs) {
+        return finding(type_, "False", "DiskStalled", message);
+    }
     let in_use = || {
         volumes
             .iter()

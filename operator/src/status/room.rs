@@ -1,6 +1,5 @@
-//! Reports the members that reject writes because they are out of space, and the remedy.
-//!
-//! These members still serve reads, deletes and compaction.
+//! Reports the members that reject writes because they are out of space or memory, and those whose
+//! disks are stalled. These members still serve reads, deletes and compaction.
 //!
 //! Must not know: the other conditions.
 
@@ -33,11 +32,29 @@ pub(super) fn shortage(facts: &Facts, inputs: &Inputs) -> Option<String> {
                 show_bytes(bytes >> 20 << 20),
                 more_disk(inputs)
             ),
+            Shortage::Memory { bytes } => format!(
+                "the keys, their history and the leases fill the memory limit of {} ({pods}). \
+                 Raise spec.resources.limits.memory, or delete keys or leases and compact",
+                show_bytes(bytes >> 20 << 20)
+            ),
         }
     });
     let said: Vec<String> = said.collect();
     let said = said.join(". Also, ");
     (!said.is_empty()).then(|| format!("Writes that add data are rejected: {said}."))
+}
+
+/// Names the pods whose disks are stalled.
+pub(super) fn stalled_disks(facts: &Facts, inputs: &Inputs) -> Option<String> {
+    let nodes = inputs.observed.nodes.iter();
+    let stalled = nodes.filter(|(_, node)| node.known().is_some_and(|node| node.is_disk_stalled));
+    let pods = Vec::from_iter(stalled.map(|(slot, _)| facts.pod(*slot))).join(", ");
+    (!pods.is_empty()).then(|| {
+        format!(
+            "Writes to the volumes of these pods do not complete: {pods}. They count as down for \
+             the quorum, although they may still serve clients. Check their storage."
+        )
+    })
 }
 
 /// The field from which more quota comes.

@@ -260,6 +260,15 @@ fn a_cluster_without_room() {
         .collect();
     let full = status(&world, &Troubles::new(), Some(before.clone()));
     let mut shown = show(&before, &full);
+    shown.push_str("--- the keys fill the memory\n");
+    world.short = [(Slot(0), Shortage::Memory { bytes: 1 << 30 })].into();
+    let after = status(&world, &Troubles::new(), Some(before.clone()));
+    shown.push_str(&show(&before, &after));
+    shown.push_str("--- one volume is stalled\n");
+    (world.short, world.stalled_disk) = ([].into(), Some(Slot(2)));
+    let after = status(&world, &Troubles::new(), Some(before.clone()));
+    shown.push_str(&show(&before, &after));
+    world.stalled_disk = None;
     shown.push_str("--- one volume is full\n");
     let disk = Shortage::Disk { bytes: 60 << 20 };
     world.short = [(Slot(1), disk)].into();

@@ -42,6 +42,8 @@ pub struct Running {
     pub scattered: BTreeSet<PersistId>,
     /// Messages that wait for a persist.
     pub waiting: VecDeque<(PersistId, Envelope)>,
+    /// Only some processes do, as in a cluster of mixed versions.
+    pub sends_receipts: bool,
     /// Reads that are registered.
     pub reads: BTreeMap<ReadId, Registered>,
     /// Reads that are confirmed and wait for the machine.
@@ -103,6 +105,7 @@ impl Host {
         self.life += 1;
         self.running = Some(Box::new(Running {
             commit: node.commit(),
+            sends_receipts: (self.id.0 + self.life).is_multiple_of(3),
             node,
             out: Output::default(),
             machine: durable.machine.clone(),

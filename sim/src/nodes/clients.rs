@@ -15,8 +15,9 @@ use quorate_kv::{
     RangeResult, Revision, Txn, TxnOp,
 };
 use quorate_node::client::{Client, Terms};
-use quorate_node::sim::{self as service, Code, Status, errors};
+use quorate_node::sim::{self as service, Code, Piece, Status, errors};
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// All keys that clients use.
@@ -235,7 +236,15 @@ pub async fn answer(client: &Client, request: Request) -> Result<Answer, Status>
                 serializable,
                 ..RangeRequest::new(interval(key))
             };
-            call.range(request, |result, _| read(&result)).await?
+            let mut lists = OnceLock::new();
+            let mut result = call.in_pieces(&lists).range(request, |it, _| it).await?;
+            for mut list in lists.take().unwrap_or_default().lists {
+                result.kvs.clear();
+                while let Some(Piece::Pairs(pairs)) = list.next_piece()? {
+                    result.kvs.extend(pairs);
+                }
+            }
+            read(&result)
         }
     })
 }

@@ -22,7 +22,7 @@ use quorate_base::env::{Clock, Environment, Rng};
 use quorate_kv::Reader;
 use quorate_member::metrics::Metrics;
 use quorate_member::transport::{Dialer, PeerPort};
-use quorate_member::{Handle, LifecycleError, Running};
+use quorate_member::{Handle, LifecycleError, Limits, Running};
 use quorate_member::{MemberStatus, Phase};
 use quorate_node::NodeConfig;
 use quorate_node::client::{Caller, Client};
@@ -227,7 +227,8 @@ impl Machine {
                 capabilities: self.binary.lock().capabilities(),
             },
         };
-        let mut running = Running::start(config, environment, peers, Arc::clone(&metrics))?;
+        let limits = limits(seed);
+        let mut running = Running::start(config, limits, environment, peers, Arc::clone(&metrics))?;
         let settings = Settings::open(config.hot.clone(), None, &metrics.server);
         let settings = Arc::new(settings.expect("without a file nothing can be wrong"));
         if let Some(text) = &program.settings_file {
@@ -241,7 +242,7 @@ impl Machine {
             service: Service::new(
                 // So that watchers fall behind, and hear of progress, within a history.
                 Config {
-                    watching_bytes_max: 16 << 10 << (seed % 8),
+                    whole_bytes_max: 256 << (seed / 32 % 16),
                     watch_crowd: 1 + (seed / 8 % 4) as usize,
                     watch_progress_ms: 300,
                     bcrypt_cost: 4,
@@ -249,7 +250,7 @@ impl Machine {
                         archiver: archiver.clone(),
                         restorer: None,
                     },
-                    ..Config::of(config)
+                    ..Config::of(config, limits)
                 },
                 running.handle(),
                 clock,
@@ -507,5 +508,15 @@ impl Machine {
     ) -> Option<T> {
         let caller = self.caller.lock().clone();
         self.serve(|service| call(service.client(caller)))
+    }
+}
+
+/// Returns budgets that a run can exhaust. The disk timeout is shorter than some stalls.
+fn limits(seed: u64) -> Limits {
+    Limits {
+        watching_bytes: 16 << 10 << (seed % 8),
+        log_bytes: 256 << 10 << (seed / 512 % 9),
+        disk_timeout_ms: [5000, Limits::DISK_TIMEOUT_MS][(seed / 8192 % 2) as usize],
+        ..Limits::default()
     }
 }

@@ -17,7 +17,7 @@ use quorate_base::env::sim::Tape;
 use quorate_base::env::{Clock, Rng, within};
 use quorate_kv::{Event, Revision};
 use quorate_node::client::Terms;
-use quorate_node::sim::{Watch, WatchPayload, WatchResponse};
+use quorate_node::sim::{Piece, Watch, WatchPayload, WatchResponse};
 use quorate_raft::mark;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,9 +124,18 @@ pub fn session(
         }
         let listen = async {
             loop {
-                for response in stream.next().await.ok()? {
+                let (responses, lists) = stream.next_in_pieces().await.ok()?;
+                let mut large = None;
+                for mut list in lists.lists {
+                    while let Some(Piece::Events(events)) = list.next_piece().ok()? {
+                        large.get_or_insert_with(Vec::new).extend(events);
+                        clock.timer(Duration::from_millis(tape.below(3))).await;
+                    }
+                }
+                for response in responses {
                     note(
                         &response,
+                        large.as_deref(),
                         &prefix,
                         &mut record.lock()[first..][..watchers.len()],
                     )?;
@@ -145,14 +154,20 @@ pub fn session(
 }
 
 /// `None` when the member has had no room for a watcher.
-fn note(response: &WatchResponse, prefix: &str, watchers: &mut [Watched]) -> Option<()> {
+fn note(
+    response: &WatchResponse,
+    large: Option<&[Event]>,
+    prefix: &str,
+    watchers: &mut [Watched],
+) -> Option<()> {
     let heard = match &response.news {
         WatchPayload::Created => Heard::Created(response.revision.0),
         WatchPayload::Progress => Heard::Progress(response.revision.0),
         WatchPayload::Compacted(first) => Heard::Compacted(first.0),
-        WatchPayload::Events { events, .. } => {
-            Heard::Events(events.iter().map(|it| change(&it.event, prefix)).collect())
-        }
+        WatchPayload::Events { events, .. } => Heard::Events(match large {
+            Some(events) => events.iter().map(|it| change(it, prefix)).collect(),
+            None => events.iter().map(|it| change(&it.event, prefix)).collect(),
+        }),
         WatchPayload::Rejected(_) | WatchPayload::Canceled => return None,
     };
     for (id, watched) in (0..).zip(watchers) {

@@ -45,6 +45,8 @@ codec! {
         10 = ReadIndexResponse { read, floor },
         11 = TimeoutNow,
         12 = Committed { last },
+        13 = Received { outcome },
+        14 = UnsyncedReadIndex { read },
     }
 
     enum AppendOutcome {

@@ -4,9 +4,11 @@
 //! its length durable, that syncing a directory makes its entries durable, and that a file lock is
 //! released when its process exits.
 
+mod memory;
 mod network;
 mod platform;
 
+pub use memory::memory_limit;
 pub use network::RealNetwork;
 pub use platform::set_user_timeout;
 

@@ -25,6 +25,7 @@ mod tree;
 #[cfg(test)]
 mod tests;
 
+use super::memory::{KEY_BYTES, VERSION_BYTES};
 use super::types::Interval;
 use quorate_storage::revision_log::Location;
 use std::collections::BTreeMap;
@@ -265,9 +266,16 @@ pub struct Index {
     /// Deletions of whole intervals that are not compacted away, by main revision and place in it:
     /// where their records lie.
     deletions: BTreeMap<(i64, u32), Location>,
+    /// The estimated memory of the keys, and of the versions that have a record.
+    stored_bytes: u64,
 }
 
 impl Index {
+    /// Returns the estimated memory, including that for deleting every key.
+    pub fn memory_bytes(&self) -> u64 {
+        self.stored_bytes + (self.live() + self.deletions.len() as u64) * VERSION_BYTES
+    }
+
     /// Keys that exist now.
     pub fn live(&self) -> u64 {
         self.tree.live() as u64
@@ -287,7 +295,9 @@ impl Index {
         key: &[u8],
         make: impl FnOnce(Option<&Version>) -> Version,
     ) -> Option<Version> {
-        self.tree.upsert(key, make)
+        let before = self.tree.upsert(key, make);
+        self.stored_bytes += VERSION_BYTES + before.map_or(KEY_BYTES + key.len() as u64, |_| 0);
+        before
     }
 
     /// Ends all keys that exist, from `start` on and before `end`. The record at `location` says so
@@ -313,7 +323,13 @@ impl Index {
     /// Removes what a compaction at `revision` does not keep of `key`, and tells where it lay.
     pub fn prune(&mut self, key: &[u8], revision: i64, removed: &mut Vec<Location>) {
         self.tree.edit(key, |versions| {
-            versions.prune(revision, &mut |version| removed.push(version.location))
+            let is_empty = versions.prune(revision, &mut |version| {
+                self.stored_bytes -=
+                    u64::from(version.location != Location::SHARED) * VERSION_BYTES;
+                removed.push(version.location);
+            });
+            self.stored_bytes -= u64::from(is_empty) * (KEY_BYTES + key.len() as u64);
+            is_empty
         });
     }
 

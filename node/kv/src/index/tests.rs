@@ -235,7 +235,7 @@ fn compare(index: &Index, model: &Model, probes: &[(Vec<u8>, Vec<u8>)], revision
         let from = Interval::From(Bytes::copy_from_slice(a));
         let count = model.iter().filter(|(k, v)| a <= *k && alive(v)).count() as u64;
         assert_eq!(index.count(&from), count, "from {a:?}");
-        let live: Vec<_> = all(index, a, Want::Live)
+        let live: Vec<_> = all(index, a, Want::LiveSince(i64::MAX))
             .into_iter()
             .filter(|(_, v)| alive(v))
             .collect();

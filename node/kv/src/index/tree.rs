@@ -29,7 +29,8 @@ const LEAF_GROWTH: usize = 8;
 pub enum Want {
     /// Every key.
     All,
-    Live,
+    /// Keys that have existed at this revision or a later one.
+    LiveSince(i64),
     /// Keys that have something to compact.
     Stale,
 }
@@ -396,13 +397,16 @@ impl Subtree {
         change
     }
 
-    /// Whether there is something in it that is wanted. `is_deleted`: by a node above, and the
-    /// counts do not say so yet.
-    fn has(&self, want: Want, is_deleted: bool) -> bool {
+    /// Whether there is something in it that is wanted. `deletion` is that of a node above, which
+    /// the counts do not reflect yet.
+    fn has(&self, want: Want, deletion: Option<&Version>) -> bool {
         match want {
             Want::All => true,
-            Want::Live => self.counts.live > 0 && !is_deleted,
-            Want::Stale => self.counts.stale > 0 || is_deleted,
+            Want::LiveSince(revision) => {
+                let had_live = self.counts.live > 0 && deletion.is_none_or(|it| it.main > revision);
+                had_live || self.newest > revision
+            }
+            Want::Stale => self.counts.stale > 0 || deletion.is_some(),
         }
     }
 
@@ -427,7 +431,7 @@ impl Subtree {
                 let start = from.map_or(0, |from| child_of(children, &self.heads, from));
                 let mut from = from;
                 for child in &children[start..] {
-                    if child.has(want, deletion.is_some()) {
+                    if child.has(want, deletion) {
                         child.visit(deletion, from, want, visit)?;
                     }
                     from = None;
@@ -460,7 +464,7 @@ impl Subtree {
                 });
                 let mut before = before;
                 for child in children[..=last].iter().rev() {
-                    if child.has(want, deletion.is_some()) {
+                    if child.has(want, deletion) {
                         child.visit_back(deletion, before, want, visit)?;
                     }
                     before = None;

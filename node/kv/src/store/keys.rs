@@ -2,15 +2,15 @@
 
 use super::{Stop, Store};
 use crate::command::{Compact, Response};
-use crate::error::Error;
+use crate::error::{Error, Fatal};
 use crate::keyspace::Keyspace;
 use crate::provenance::Made;
-use crate::range::Found;
+use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
-use crate::types::{DeleteRange, Put, PutResult, Revision, Txn};
+use crate::types::{DeleteRange, Put, Revision, Txn, TxnOpResult};
+use crate::unread::Unread;
 use crate::walk::View;
 use quorate_storage::revision_log::Record;
-use std::sync::Arc;
 
 impl Store {
     pub(super) fn put(
@@ -21,16 +21,7 @@ impl Store {
         keyspace: Option<&Keyspace>,
     ) -> Result<(i64, Response), Stop> {
         Check::new(&self.shared, keyspace).put(put)?;
-        // Before the index is looked into, so that what is found there stays readable.
-        let pin = (answer && put.prev_kv).then(|| self.shared.log.pin());
-        let mut change = self.change(made);
-        let before = change.put(put)?;
-        let revision = change.publish();
-        let prev_kv = match (before, pin) {
-            (Some(before), Some(pin)) => Some(Found::new(put.key.clone(), before).read(&pin)?),
-            _ => None,
-        };
-        Ok((revision, Response::Put(PutResult { prev_kv })))
+        self.run(made, answer, |run| run.put(put))
     }
 
     pub(super) fn delete(
@@ -39,13 +30,7 @@ impl Store {
         made: Made,
         answer: bool,
     ) -> Result<(i64, Response), Stop> {
-        let keeps_before = answer && delete.prev_kv;
-        // As above.
-        let pin = self.shared.log.pin();
-        let mut change = self.change(made);
-        let deleted = change.delete(delete, keeps_before);
-        let revision = change.publish();
-        Ok((revision, Response::DeleteRange(deleted.read(&pin)?)))
+        self.run(made, answer, |run| Ok(run.delete(delete)))
     }
 
     pub(super) fn txn(
@@ -57,16 +42,32 @@ impl Store {
     ) -> Result<(i64, Response), Stop> {
         let path = txn::choose(&self.shared, txn, View::Own)?;
         Check::new(&self.shared, keyspace).txn(txn, &path)?;
-        let shared = Arc::clone(&self.shared);
-        let pin = shared.log.pin();
-        let mut run = Run {
-            shared: &shared,
-            pin: &pin,
-            change: self.change(made),
-            answer,
+        self.run(made, answer, |run| {
+            run.txn(txn, &path).map(TxnOpResult::Txn)
+        })
+    }
+
+    /// Makes one change, and leaves the reads of its response to the thread that serves it.
+    fn run(
+        &mut self,
+        made: Made,
+        answer: bool,
+        write: impl FnOnce(&mut Run<'_>) -> Result<TxnOpResult, Fatal>,
+    ) -> Result<(i64, Response), Stop> {
+        let (result, revision, reads) = {
+            let (change, reads) = (self.change(made), answer.then(Vec::new));
+            let mut run = Run { change, reads };
+            (
+                write(&mut run)?,
+                run.change.publish(),
+                run.reads.unwrap_or_default(),
+            )
         };
-        let result = run.txn(txn, &path)?;
-        Ok((run.change.publish(), Response::Txn(result)))
+        let Some(oldest) = reads.iter().map(|read| read.view.oldest_revision()).min() else {
+            return Ok((revision, Response::of_write(result)));
+        };
+        let unread = Unread::new(result, reads, ResponsePin::new(&self.shared, oldest));
+        Ok((revision, Response::Unread(Box::new(unread))))
     }
 
     /// The logical half: from now on reads below are refused, on every member at this entry.

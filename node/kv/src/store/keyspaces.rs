@@ -7,7 +7,7 @@ use crate::keyspace::{
     self, KEYSPACES_MAX, Keyspace, KeyspaceError, KeyspaceOp, Keyspaces, RouteChange, Routing, Row,
     Settings, Span, Stage, Table,
 };
-use crate::types::{DeleteRange, Interval, Revision};
+use crate::types::{Interval, Revision};
 use crate::walk::{Direction, View, Walk};
 use bytes::Bytes;
 use quorate_base::feature_level::FeatureLevel;
@@ -201,13 +201,9 @@ impl Store {
 
     /// Deletes the keys in one revision. A keyspace's leases have no keys outside its prefix.
     pub(super) fn empty_keyspace(&mut self, keyspace: &Keyspace, command: &Command) {
-        let delete = DeleteRange {
-            interval: Interval::prefix(keyspace.prefix()),
-            prev_kv: false,
-        };
         let made = self.made(command);
         let mut change = self.change(made);
-        change.delete(&delete, false);
+        change.delete(&Interval::prefix(keyspace.prefix()));
         change.publish();
         let leases = Vec::from_iter(self.shared.state.read().leases.owned(keyspace.id));
         for id in leases {

@@ -116,10 +116,8 @@ impl Store {
 
     /// Deletes the keys of a lease in one revision, and the lease.
     fn revoke(&mut self, id: LeaseId, command: &Command) {
-        let keys = self.reader().lease_keys(id);
         let made = self.made(command);
         let mut change = self.change(made);
-        change.delete_keys(keys);
         change.end_lease(id);
         change.publish();
         self.save_lease(id, None);

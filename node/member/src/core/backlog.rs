@@ -8,25 +8,31 @@ use std::collections::VecDeque;
 
 /// Committed entries not applied yet beyond which new proposals are refused, as in etcd.
 pub const APPLY_LAG_MAX: usize = 5000;
-/// Their payload bytes beyond which new proposals are refused.
-pub const APPLY_LAG_BYTES_MAX: usize = 64 << 20;
-/// Payload bytes beyond which a follower takes no more entries from its leader, until it has
-/// applied half of them: what is dropped comes again, and a leader that found room for one entry
-/// would send a whole window after it.
-pub const BACKLOG_BYTES_MAX: usize = 128 << 20;
-/// As [`BACKLOG_BYTES_MAX`], in entries, which cost memory also when they are empty.
+/// A backlog is full with this many entries, which cost memory also when they are empty.
 pub const BACKLOG_ENTRIES_MAX: usize = 1 << 20;
 
 /// Committed entries in log order.
-#[derive(Default)]
 pub struct Backlog {
     entries: VecDeque<Entry>,
     bytes: usize,
+    /// Payload bytes beyond which a follower takes no more entries from its leader, until it has
+    /// applied half of them: what is dropped comes again, and a leader that found room for one
+    /// entry would send a whole window after it. Beyond half of them, new proposals are refused.
+    bytes_max: usize,
     /// It has reached its bound, and not half of it since.
     is_full: bool,
 }
 
 impl Backlog {
+    pub const fn new(bytes_max: usize) -> Self {
+        Self {
+            entries: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+            is_full: false,
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -37,7 +43,7 @@ impl Backlog {
 
     /// So far behind that new proposals would only wait.
     pub fn is_long(&self) -> bool {
-        self.entries.len() > APPLY_LAG_MAX || self.bytes > APPLY_LAG_BYTES_MAX
+        self.entries.len() > APPLY_LAG_MAX || self.bytes > self.bytes_max / 2
     }
 
     /// So far behind that further entries of a leader have no room.
@@ -48,15 +54,14 @@ impl Backlog {
     pub fn extend(&mut self, entries: Vec<Entry>) {
         self.bytes += entries.iter().map(payload_bytes).sum::<usize>();
         self.entries.extend(entries);
-        self.is_full |=
-            self.entries.len() >= BACKLOG_ENTRIES_MAX || self.bytes >= BACKLOG_BYTES_MAX;
+        self.is_full |= self.entries.len() >= BACKLOG_ENTRIES_MAX || self.bytes >= self.bytes_max;
     }
 
     pub fn pop(&mut self) -> Option<Entry> {
         let entry = self.entries.pop_front()?;
         self.bytes -= payload_bytes(&entry);
         self.is_full &=
-            self.entries.len() > BACKLOG_ENTRIES_MAX / 2 || self.bytes > BACKLOG_BYTES_MAX / 2;
+            self.entries.len() > BACKLOG_ENTRIES_MAX / 2 || self.bytes > self.bytes_max / 2;
         Some(entry)
     }
 
@@ -86,8 +91,7 @@ mod tests {
 
     #[test]
     fn a_full_backlog_has_room_again_when_half_of_it_is_applied() {
-        // One allocation stands for many: only its size is counted.
-        let command: Arc<[u8]> = vec![0; BACKLOG_BYTES_MAX / 8].into();
+        let command: Arc<[u8]> = vec![0; 100].into();
         let entry = |index| Entry {
             id: EntryId {
                 term: Term(1),
@@ -95,7 +99,7 @@ mod tests {
             },
             payload: Payload::Command(Arc::clone(&command)),
         };
-        let mut backlog = Backlog::default();
+        let mut backlog = Backlog::new(800);
         backlog.extend((1..=7).map(entry).collect());
         assert!(!backlog.is_full());
         backlog.extend(vec![entry(8)]);

@@ -93,11 +93,14 @@ impl Core {
 
     /// Sends a message that needs protocol 6. An older peer would close the connection.
     pub(super) fn send_if_understood(&mut self, to: u64, message: PeerMessage) {
-        if self.connected.contains_key(&to)
-            && self.capabilities(to).is_some_and(|it| it.protocol >= 6)
-        {
+        if self.speaks_protocol_6(to) {
             self.send(to, message);
         }
+    }
+
+    pub(super) fn speaks_protocol_6(&self, peer: u64) -> bool {
+        self.connected.contains_key(&peer)
+            && self.capabilities(peer).is_some_and(|it| it.protocol >= 6)
     }
 
     pub(super) fn versions(&self) -> Versions {

@@ -23,7 +23,8 @@ impl Core {
     pub(super) fn take_forward(&mut self, from: u64, term: Term, commands: Vec<(u64, Arc<[u8]>)>) {
         self.tell_commits_at_once(from, self.config.tick_ms);
         let leads = self.leads_in(term);
-        if leads && !self.is_overloaded() && self.forwarded.has_room() {
+        let has_room = self.forwarded.has_room(self.config.limits.peer_bytes / 2);
+        if leads && !self.is_overloaded() && has_room {
             for (counter, mut command) in commands {
                 stamp(&mut command, self.time.unix_ms());
                 self.forwarded.push(ForwardedProposal {

@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// The voter that holds most and answers.
+    /// Returns the voter that answers, has a good disk and holds most, in that order of importance.
     pub(super) fn best_successor(&self) -> Option<MemberId> {
         let voters = &self.raft.membership().voters;
         let status = self.raft.status();
@@ -44,8 +44,14 @@ impl Core {
             voters.contains(&peer.id) && !peer.repairing && self.connected.contains_key(&peer.id.0)
         });
         let silence = |peer: &PeerStatus| peer.silent_ticks.map_or(u32::MAX, |ticks| ticks / 10);
-        able.max_by_key(|peer| (std::cmp::Reverse(silence(peer)), peer.matched))
-            .map(|peer| peer.id)
+        able.max_by_key(|peer| {
+            (
+                std::cmp::Reverse(silence(peer)),
+                self.has_fit_disk(peer.id.0),
+                peer.matched,
+            )
+        })
+        .map(|peer| peer.id)
     }
 
     /// Whether a quorum of voters is connected, this member counted where it is one.
@@ -101,7 +107,10 @@ impl Core {
         };
         let healthy = |voter: &&MemberId| {
             let mut peers = status.peers.iter();
-            **voter == status.id || peers.any(|peer| peer.id == **voter && is_healthy(peer))
+            // A stalled member serves its clients, but it makes no write durable.
+            (voter.0 == id || !self.has_stalled_disk(voter.0))
+                && (**voter == status.id
+                    || peers.any(|peer| peer.id == **voter && is_healthy(peer)))
         };
         let answering: Vec<&MemberId> = voters.iter().filter(healthy).collect();
         let left = answering.iter().filter(|voter| voter.0 != id).count();

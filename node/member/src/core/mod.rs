@@ -21,6 +21,7 @@ mod batching;
 mod calls;
 mod changes;
 mod comparison;
+mod disk_health;
 mod duties;
 pub mod effects;
 mod failover;
@@ -40,6 +41,7 @@ mod proposals;
 mod reads;
 mod refusals;
 mod repair;
+mod resources;
 mod retention;
 pub mod snapshots;
 mod stalled_moves;
@@ -109,6 +111,7 @@ pub struct CoreConfig {
     /// Applied entries kept in memory for followers that lag, and their bytes.
     pub catchup_entries: usize,
     pub catchup_bytes_max: usize,
+    pub limits: crate::Limits,
     pub max_learners: usize,
     pub strict_reconfig_check: bool,
     pub comparison: Comparing,
@@ -161,6 +164,7 @@ pub struct Core {
     refusals: Refusals,
     comparison: Comparison,
     levels: FeatureLevels,
+    resources: resources::ResourceWatch,
 
     // The phase of this member.
     /// `store` is closed, and another state is about to replace it.
@@ -200,7 +204,7 @@ impl Core {
             stalled_moves: stalled_moves::Deadlines::new(),
             persistence: Persistence::new(),
             announcing: Announcing::default(),
-            to_apply: Backlog::default(),
+            to_apply: Backlog::new(config.limits.log_bytes),
             applying: ApplyState::new(store.applied().term),
             retention: Retention::new(status.first, status.applied),
             members: store.reader().members().list().into(),
@@ -211,6 +215,7 @@ impl Core {
             refusals: Refusals::new(),
             comparison: Comparison::new(config.comparison.is_on()),
             levels: FeatureLevels::new(config.recorded_level, config.is_new_cluster),
+            resources: resources::ResourceWatch::default(),
             exchanging: false,
             removed: false,
             was_voter: false,
@@ -245,11 +250,6 @@ impl Core {
 
     pub fn leads(&self) -> bool {
         self.raft.role() == RoleKind::Leader
-    }
-
-    /// Returns whether another member is known to be the leader.
-    pub fn follows(&self) -> bool {
-        !self.leads() && self.raft.leader().is_some()
     }
 
     pub fn id(&self) -> u64 {
@@ -389,6 +389,7 @@ impl Core {
             | PeerMessage::Time { .. }
             | PeerMessage::BackupReport { .. }
             | PeerMessage::BackupCheck => {}
+            PeerMessage::Resources { report } => self.hear_resources(from, report),
             PeerMessage::RaiseFeatureLevel => self.levels.request(),
             PeerMessage::Watched => self.tell_commits_at_once(from, 2 * self.config.election_ms),
             PeerMessage::Leases {
@@ -423,6 +424,7 @@ impl Core {
         let pings = self.connected.keys();
         let pings = pings.map(|peer| (*peer, PeerMessage::Ping { sent_ns }));
         self.effects.send.extend(pings);
+        self.share_resources();
         if let Some(leader) = self.raft.leader().filter(|_| is_watched && !self.leads()) {
             self.send(leader.0, PeerMessage::Watched);
         }
@@ -538,6 +540,7 @@ impl Core {
     /// waiting reads become one round.
     pub fn end_intake(&mut self) {
         self.advance_failover();
+        self.update_receipts();
         if self.leads() {
             self.propose_batch();
         } else {

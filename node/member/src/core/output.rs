@@ -31,6 +31,7 @@ impl Core {
             && reads.is_empty()
             && snapshots.is_empty()
             && notices.is_empty());
+        self.resources.waits.begin(&persist, self.time.ms());
         self.effects.persist.extend(persist);
         self.counts.sent += messages.len() as u64;
         for envelope in messages {

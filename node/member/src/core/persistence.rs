@@ -39,6 +39,7 @@ impl Persistence {
 impl Core {
     /// Every persist up to here is durable.
     pub fn persisted(&mut self, up_to: PersistId) {
+        self.resources.waits.complete(up_to, self.time.ms());
         for id in self.persistence.durable.0 + 1..=up_to.0 {
             self.raft.persisted(PersistId(id), &mut self.out);
         }
@@ -53,6 +54,11 @@ impl Core {
     pub(super) fn allow_durable(&mut self) {
         self.persistence.allowed = self.raft.durable();
         self.store().log().allow_durable(self.persistence.allowed);
+    }
+
+    /// Returns the index up to which the revision log has records that it may write.
+    pub(super) fn writable_index(&self) -> LogIndex {
+        self.persistence.allowed.min(self.applied().index)
     }
 
     /// Sends the commit index to the disk when it has advanced.

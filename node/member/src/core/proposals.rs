@@ -18,8 +18,6 @@ use std::sync::Arc;
 
 /// Proposals of this node that wait for an answer. Beyond, new ones get `TooManyRequests`.
 pub const PROPOSALS_MAX: usize = 65_536;
-/// Payload bytes of followers' proposals that wait for room. Beyond, they are refused as busy.
-const FORWARDED_BYTES_MAX: usize = 64 << 20;
 
 pub enum Waiter {
     Client(ProposeReply),
@@ -216,8 +214,8 @@ pub struct Forwarded {
 }
 
 impl Forwarded {
-    pub fn has_room(&self) -> bool {
-        self.waiting.len() < PROPOSALS_MAX && self.bytes < FORWARDED_BYTES_MAX
+    pub fn has_room(&self, bytes_max: usize) -> bool {
+        self.waiting.len() < PROPOSALS_MAX && self.bytes < bytes_max
     }
 
     pub fn len(&self) -> usize {

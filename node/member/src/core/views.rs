@@ -113,6 +113,7 @@ impl Core {
             members: Arc::clone(&self.members),
             peers: self.peers(&status),
             versions: self.versions(),
+            resources: self.resources.published.clone(),
         }
     }
 }

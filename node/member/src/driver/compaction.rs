@@ -20,6 +20,8 @@ const REST_MIN: Duration = Duration::from_micros(200);
 const WAITING: Duration = Duration::from_millis(100);
 /// How often it looks whether there is something to do.
 const IDLE: Duration = Duration::from_millis(500);
+/// A response may delay pruning for one or two of these periods.
+const RESPONSE_GRACE_NS: u64 = 60_000_000_000;
 
 pub fn start(
     mut compactor: Compactor,
@@ -27,8 +29,13 @@ pub fn start(
     inbox: Inbox<Event>,
     metrics: Arc<Metrics>,
 ) -> std::io::Result<BackgroundThread> {
+    let mut expired_ns = clock.monotonic_ns();
     BackgroundThread::start("compaction", move || {
         let began_ns = clock.monotonic_ns();
+        if began_ns >= expired_ns + RESPONSE_GRACE_NS {
+            compactor.expire_responses();
+            expired_ns = began_ns;
+        }
         let rest = match compactor.step(UNSYNCED_BYTES_MAX) {
             Ok(Pruned::Worked) => {
                 let took = Duration::from_nanos(clock.monotonic_ns() - began_ns);

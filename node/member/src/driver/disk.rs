@@ -14,7 +14,7 @@ use crate::reply::Reply;
 use quorate_base::env::Clock;
 use quorate_base::env::threads::{Thread, sleep, spawn};
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LogIndex, Persist, PersistId, SnapshotMeta, mark};
+use quorate_raft::{EntryId, LogIndex, Persist, SnapshotMeta, mark};
 use quorate_storage::{Error, FeatureLevelWriter, Wal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -58,10 +58,7 @@ pub enum DiskJob {
 /// The member's end of the disk thread.
 pub struct DiskThread {
     queue: Inbox<DiskJob>,
-    submitted: PersistId,
-    /// Since when something handed over has not become durable, in the member's time.
-    waiting_since_ms: Option<u64>,
-    /// Whether that is for want of room on the disk.
+    /// Whether the log waits for room on the disk.
     lacks_room: Arc<AtomicBool>,
     /// `None` when its end was waited for, or there is none.
     thread: Option<Thread>,
@@ -104,8 +101,6 @@ impl DiskThread {
         let lacks_room = Arc::default();
         let disk = Self {
             queue: queue.clone(),
-            submitted: PersistId(0),
-            waiting_since_ms: None,
             lacks_room: Arc::clone(&lacks_room),
             thread: None,
         };
@@ -121,29 +116,16 @@ impl DiskThread {
     }
 
     /// Hands over what is to be made durable.
-    pub fn persist(&mut self, persist: Vec<Persist>, now_ms: u64) {
-        let Some(last) = persist.last() else { return };
-        self.submitted = last.id;
-        // The watchdog looks at the oldest.
-        self.waiting_since_ms.get_or_insert(now_ms);
-        self.push(DiskJob::Persist(persist));
+    pub fn persist(&self, persist: Vec<Persist>) {
+        if !persist.is_empty() {
+            self.push(DiskJob::Persist(persist));
+        }
     }
 
     pub fn push(&self, job: DiskJob) {
         // The queue is bounded by what the core allows to be uncommitted. It is closed only by a
         // failure that ends the process; who waits for the job then sees its sender dropped.
         let _ = self.queue.push_always(job);
-    }
-
-    /// Everything up to `durable` is.
-    pub fn completed(&mut self, durable: PersistId, now_ms: u64) {
-        self.waiting_since_ms = (durable < self.submitted).then_some(now_ms);
-    }
-
-    /// For how long nothing has become durable although something waits; `None`: nothing waits.
-    pub fn stalled_ms(&self, now_ms: u64) -> Option<u64> {
-        self.waiting_since_ms
-            .map(|since| now_ms.saturating_sub(since))
     }
 
     /// Whether the log waits for room on the disk: it hangs, and nothing is wrong with it.
@@ -372,7 +354,7 @@ mod tests {
         let completions = Arc::<Turns>::default();
         let clock = Arc::new(SystemClock::new());
         let metrics = Arc::new(Metrics::default());
-        let mut thread = DiskThread::start(wal, Arc::clone(&completions), clock, metrics).unwrap();
+        let thread = DiskThread::start(wal, Arc::clone(&completions), clock, metrics).unwrap();
         let id = quorate_raft::EntryId {
             term: quorate_raft::Term(1),
             index: LogIndex(7),
@@ -382,11 +364,11 @@ mod tests {
             payload: quorate_raft::Payload::Empty,
         };
         let persist = Persist {
-            id: PersistId(1),
+            id: quorate_raft::PersistId(1),
             hard_state: None,
             entries: vec![gap],
         };
-        thread.persist(vec![persist], 0);
+        thread.persist(vec![persist]);
         (thread, completions)
     }
 

@@ -19,7 +19,7 @@
 //! commands mean.
 
 pub mod addresses;
-mod background;
+pub mod background;
 mod compaction;
 mod counting;
 pub mod disk;
@@ -73,8 +73,6 @@ const TICKS_LATE_MAX: u64 = 3;
 /// A leader that wakes so much later than it meant to has sent a heartbeat too late, as etcd counts
 /// them.
 const HEARTBEAT_LATE_TICKS: u64 = TICKS_PER_HEARTBEAT;
-/// A sync that hangs for so long, or five election timeouts, ends the process.
-const STALL_MS_MAX: u64 = 5000;
 /// Longest graceful stop, as etcd's.
 const STOP_MS_MAX: u64 = 6500;
 /// How long a removed member goes on, so that others learn of it from the log.
@@ -115,12 +113,6 @@ pub struct Driver {
     tick_ns: u64,
     /// When the member's own thread wakes by itself.
     owner_due_ns: u64,
-    /// When to try again to transfer leadership because of the disk, in ms. It is `None` before the
-    /// first attempt, and `u64::MAX` once another member has led, so that members whose disks are
-    /// all full do not take turns forever.
-    hand_over_again_ms: Option<u64>,
-    /// When the log was last seen to wait for room on the disk.
-    lacked_room_ms: u64,
     removed_since_ms: Option<u64>,
     stopping: Option<Stopping>,
     published: Option<MemberStatus>,
@@ -166,8 +158,6 @@ impl Driver {
             next_tick_ns: now_ns + tick_ns,
             tick_ns,
             owner_due_ns: 0,
-            hand_over_again_ms: None,
-            lacked_room_ms: 0,
             removed_since_ms: None,
             stopping: None,
             published: None,
@@ -279,10 +269,7 @@ impl Driver {
                     self.peers_changed = true;
                 }
             }
-            Event::Persisted(up_to) => {
-                self.disk.completed(up_to, self.core.now_ms());
-                self.core.persisted(up_to);
-            }
+            Event::Persisted(up_to) => self.core.persisted(up_to),
             Event::SnapshotSent { to, outcome } => self.snapshot_sent(to, outcome),
             Event::SnapshotReceived(snapshot) => self.install(*snapshot)?,
             Event::StateOpened(opened) => self.state_opened(*opened)?,
@@ -315,56 +302,16 @@ impl Driver {
                 "cannot write the revision log to disk; restart the member to repair it: {failure}"
             )));
         }
-        self.watch_disk()
-    }
-
-    /// A leader whose disk hangs would lead for ever on its followers' syncs (F12), and one whose
-    /// disk is nearly full would refuse everybody's writes: it hands over, once, to a member that
-    /// may be better off. A disk that stays stuck ends the process. One that only lacks room does
-    /// not: the next start would find as little.
-    fn watch_disk(&mut self) -> Result<(), Ended> {
-        let (now_ms, is_short) = (self.core.now_ms(), self.shared.volume.is_short());
-        let stalled_ms = self.disk.stalled_ms(now_ms);
-        if stalled_ms.is_none() && !is_short {
-            self.hand_over_again_ms = None;
+        self.shared.ticks.fetch_add(1, Ordering::Relaxed);
+        let (is_short, lacks_space) = (self.shared.volume.is_short(), self.disk.lacks_room());
+        let Some(hung_ms) = self.core.watch_resources(is_short, lacks_space) else {
             return Ok(());
-        }
-        let (stalled_ms, election_ms) = (stalled_ms.unwrap_or(0), self.core.config().election_ms);
-        if self.disk.lacks_room() {
-            self.lacked_room_ms = now_ms;
-        }
-        let hung_ms = stalled_ms.min(now_ms - self.lacked_room_ms);
-        if hung_ms > STALL_MS_MAX.max(5 * election_ms) {
-            mark!("driver: ends for a disk that hangs");
-            return Err(Ended::Failed(format!(
-                "the write-ahead log has not been synced for {stalled_ms} ms: the data directory's \
-                 disk is not responding. Replace the disk, then restart the member"
-            )));
-        }
-        let in_trouble = is_short || stalled_ms > election_ms;
-        if self.hand_over_again_ms.is_some() && self.core.follows() {
-            self.hand_over_again_ms = Some(u64::MAX);
-        }
-        let is_due = self
-            .hand_over_again_ms
-            .is_none_or(|due_ms| due_ms <= now_ms);
-        if in_trouble && is_due && self.core.leads() {
-            mark!("driver: hands over for its disk");
-            // A transfer is aborted if its target is slow, and this member can be elected again.
-            if self
-                .hand_over_again_ms
-                .replace(now_ms + 10 * election_ms)
-                .is_none()
-            {
-                tracing::error!(
-                    stalled_ms,
-                    is_short,
-                    "this leader's disk is stalled or nearly full; transferring leadership"
-                );
-            }
-            self.core.hand_over();
-        }
-        Ok(())
+        };
+        mark!("driver: ends for a disk that hangs");
+        Err(Ended::Failed(format!(
+            "a write has not been synced for {hung_ms} ms, which exceeds --disk-timeout: the disk \
+             is not responding. Replace the disk, then restart the member"
+        )))
     }
 
     /// Carries out effects in the order of their contract.
@@ -380,7 +327,7 @@ impl Driver {
             feature_level,
             repaired,
         } = self.core.take_effects();
-        self.disk.persist(persist, self.core.now_ms());
+        self.disk.persist(persist);
         if let Some(level) = feature_level {
             self.shared.feature_level.store(level.0, Ordering::Relaxed);
             let writer = self.history.level_writer.clone();
@@ -517,6 +464,7 @@ impl Turning for Driver {
         self.exchange = None;
         self.transport.identify(None);
         if !matches!(ended, Ended::Failed(_)) {
+            self.shared.ticks.store(0, Ordering::Relaxed);
             self.disk.stop();
         }
         if let Some(done) = self

@@ -6,14 +6,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Bytes of messages that wait, all peers together. Beyond, messages are dropped: Raft repeats
-/// them, and whoever waits for a forwarded proposal hears of a timeout.
-pub const WAITING_BYTES_MAX: usize = 256 << 20;
 /// What a message costs beside the bytes it came in.
 const MESSAGE_BYTES: usize = 256;
 
+/// The messages of all peers together. Beyond the limit, messages are dropped: Raft repeats them,
+/// and a forwarded proposal times out.
 #[derive(Clone, Default)]
-pub struct Room(Arc<AtomicUsize>);
+pub struct Room(Arc<AtomicUsize>, usize);
 
 /// Room taken by one batch of messages; dropping it gives the room back.
 #[derive(Default)]
@@ -23,6 +22,10 @@ pub struct Held {
 }
 
 impl Room {
+    pub fn new(bytes_max: usize) -> Self {
+        Self(Arc::default(), bytes_max)
+    }
+
     /// Takes room for `messages` that came in `bytes`; `None` when there is none.
     pub fn take(&self, messages: usize, bytes: usize) -> Option<Held> {
         let bytes = bytes + messages * MESSAGE_BYTES;
@@ -32,7 +35,7 @@ impl Room {
             room: self.clone(),
         };
         // One batch always fits into an empty inbox, however large.
-        (before == 0 || before + bytes <= WAITING_BYTES_MAX).then_some(held)
+        (before == 0 || before + bytes <= self.1).then_some(held)
     }
 }
 
@@ -48,7 +51,8 @@ mod tests {
 
     #[test]
     fn room_is_bounded_and_comes_back() {
-        let room = Room::default();
+        const WAITING_BYTES_MAX: usize = 256 << 20;
+        let room = Room::new(WAITING_BYTES_MAX);
         let large = room.take(1, 2 * WAITING_BYTES_MAX);
         assert!(large.is_some(), "one batch always fits");
         assert!(room.take(1, 0).is_none());

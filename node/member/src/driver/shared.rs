@@ -24,6 +24,8 @@ pub struct Shared {
     pub reader: ArcSwapOption<kv::Reader>,
     pub applied: Notify,
     pub is_watched: AtomicBool,
+    /// The ticks of the running member, or 0 while none runs.
+    pub ticks: AtomicU64,
     /// The feature level that peers must support.
     pub feature_level: AtomicU32,
     /// Random, new at every start: tells our requests from those of an earlier life.

@@ -50,12 +50,13 @@ impl PeerSink {
         metrics: Arc<Metrics>,
         seen: Arc<Mutex<PeersSeen>>,
         disk: Arc<dyn Disk>,
+        waiting_bytes_max: usize,
     ) -> Self {
         Self {
             shared,
             metrics,
             counters: Mutex::default(),
-            room: Room::default(),
+            room: Room::new(waiting_bytes_max),
             seen,
             reported: Mutex::default(),
             complained: Mutex::default(),

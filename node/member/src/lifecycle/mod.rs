@@ -84,6 +84,7 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
         membership_settled: false,
         members: Arc::from([]),
         peers: Vec::new(),
+        resources: crate::Resources::default(),
         versions: Versions {
             feature_level: identity.map(|it| it.feature_level).unwrap_or_default(),
             ..Versions::default()
@@ -94,6 +95,7 @@ pub fn idle_status(dir: &DataDir, epoch_told: u64) -> MemberStatus {
 /// What the owning thread holds through all phases.
 pub struct Lifecycle {
     pub config: NodeConfig,
+    pub limits: crate::Limits,
     pub env: Environment,
     pub dir: DataDir,
     pub transport: Arc<Transport>,

@@ -12,6 +12,7 @@ use crate::handle::Handle;
 use crate::ids;
 use crate::lifecycle::error::LifecycleError;
 use crate::lifecycle::{Lifecycle, idle_status};
+use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::reply::Reply;
 use crate::transport::{PeerPort, Transport};
@@ -42,6 +43,7 @@ impl Running {
     /// Opens the data directory, listens for peers, and is a member as soon as somebody says which.
     pub fn start(
         config: &NodeConfig,
+        limits: Limits,
         mut env: Environment,
         mut peers: PeerPort,
         metrics: Arc<Metrics>,
@@ -62,6 +64,7 @@ impl Running {
             boot_nonce: dir.boot_nonce(),
             applied: Notify::new(),
             is_watched: false.into(),
+            ticks: AtomicU64::new(0),
             feature_level: FeatureLevel::FIRST.0.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             inbox_refused: metrics.server.inbox_refused.clone(),
@@ -79,6 +82,7 @@ impl Running {
             Arc::clone(&metrics),
             Arc::clone(&seen),
             Arc::clone(&env.disk),
+            limits.peer_bytes,
         ));
         let dialer = peers.dialer.clone();
         let transport = Transport::start(peers, sink).map_err(LifecycleError::Thread)?;
@@ -88,6 +92,7 @@ impl Running {
         let (tell, ended) = oneshot::channel();
         let mut life = Lifecycle {
             config: config.clone(),
+            limits,
             env,
             dir,
             transport: Arc::new(transport),

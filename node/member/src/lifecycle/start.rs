@@ -21,9 +21,6 @@ use std::sync::atomic::Ordering;
 
 const APPEND_BYTES_MAX: usize = 1 << 20;
 const INFLIGHT_APPENDS_MAX: usize = 256;
-const INFLIGHT_BYTES_MAX: usize = 16 << 20;
-/// Payload bytes a leader holds above its commit index.
-const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
 /// Reads waiting for their floor in the core; each stands for a whole round.
 const CORE_READS_MAX: usize = 1024;
 
@@ -38,7 +35,9 @@ impl Lifecycle {
             Some(opened) => opened,
             None => directory.open_log(directory.log_options())?,
         };
-        let (history_disk, options) = (self.history_disk(), directory.history_options());
+        let (history_disk, mut options) = (self.history_disk(), directory.history_options());
+        options.tail_bytes_max = self.limits.log_bytes as u64;
+        options.segment_bytes = self.limits.segment_bytes;
         let (mut store, restored) =
             directory.open_state(&history_disk, options, &mut wal, recovered)?;
         if identity.recovering {
@@ -96,8 +95,8 @@ impl Lifecycle {
             seed,
             append_bytes_max: APPEND_BYTES_MAX,
             inflight_appends_max: INFLIGHT_APPENDS_MAX,
-            inflight_bytes_max: INFLIGHT_BYTES_MAX,
-            uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
+            inflight_bytes_max: self.limits.log_bytes / 4,
+            uncommitted_bytes_max: self.limits.log_bytes,
             pending_reads_max: CORE_READS_MAX,
             promote_lag_max: PROMOTE_LAG_MAX,
         }
@@ -121,7 +120,8 @@ impl Lifecycle {
             tick_ms: (self.config.heartbeat_ms / TICKS_PER_HEARTBEAT).max(1),
             slow_apply_ms: self.config.slow_apply_ms,
             catchup_entries: usize::try_from(entries).unwrap_or(usize::MAX / 2),
-            catchup_bytes_max: usize::try_from(catchup_bytes).unwrap_or(usize::MAX),
+            catchup_bytes_max: (catchup_bytes as usize).min(self.limits.catchup_bytes),
+            limits: self.limits,
             max_learners: self.config.max_learners,
             strict_reconfig_check: self.config.strict_reconfig_check,
             comparison: self.config.comparison,

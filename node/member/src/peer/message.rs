@@ -5,7 +5,7 @@
 use quorate_base::caller::Caller;
 use quorate_base::feature_level::FeatureLevel;
 use quorate_base::incarnation::PeerStart;
-use quorate_raft::{Envelope, LogIndex, Term};
+use quorate_raft::{Envelope, LogIndex, Message, Term};
 use std::fmt;
 use std::sync::Arc;
 
@@ -164,6 +164,19 @@ pub(crate) struct LeaseQuestion {
     pub renews: bool,
 }
 
+/// The state of a member's disk, and its memory limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ResourceReport {
+    /// How long writes to the disk have recently waited.
+    pub disk_wait_ms: u64,
+    /// Whether the disk is nearly full.
+    pub is_disk_short: bool,
+    /// The memory that the process may use.
+    pub memory_bytes: u64,
+    /// The part of that memory for the key index and the leases.
+    pub state_bytes: u64,
+}
+
 /// One message of the stream between two members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
@@ -241,6 +254,10 @@ pub(crate) enum PeerMessage {
     },
     /// Asks the leader to check the backup archive. It needs protocol 6.
     BackupCheck,
+    /// Follows each ping. It needs protocol 6.
+    Resources {
+        report: ResourceReport,
+    },
 }
 
 impl PeerMessage {
@@ -254,7 +271,13 @@ impl PeerMessage {
             | Self::RaiseFeatureLevel
             | Self::Time { .. }
             | Self::BackupReport { .. }
+            | Self::Resources { .. }
             | Self::BackupCheck => true,
+            // The next connection may lead to an older version, which would close it.
+            Self::Raft(Envelope {
+                message: Message::Received { .. } | Message::UnsyncedReadIndex { .. },
+                ..
+            }) => true,
             Self::Raft(_)
             | Self::ForwardRefused { .. }
             | Self::CallReply { .. }

@@ -8,4 +8,4 @@ pub mod url;
 
 pub use capabilities::{Capabilities, PROTOCOL_MAX, PROTOCOL_MIN};
 pub(crate) use message::{CallRefusal, ForwardRefusal, LeaseQuestion, MemberRequest, PeerMessage};
-pub use message::{HelloRefusal, MemberChange};
+pub use message::{HelloRefusal, MemberChange, ResourceReport};

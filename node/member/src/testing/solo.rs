@@ -13,7 +13,7 @@ use quorate_base::env::locks::Mutex;
 use quorate_base::env::real::{RealDisk, SystemClock};
 use quorate_base::env::sim::SimDisk;
 use quorate_base::env::{Clock, Disk};
-use quorate_kv::{Member, Store};
+use quorate_kv::{Compactor, Member, Store};
 use quorate_raft::{EntryId, LogIndex, Term};
 use quorate_storage::revision_log::Options;
 use std::sync::Arc;
@@ -36,6 +36,8 @@ pub struct Solo {
     pub hold_reads: Arc<AtomicBool>,
     /// What it takes for its disk when it looks how full that is.
     pub volume: SimDisk,
+    /// Nothing is pruned unless the test runs this.
+    pub compactor: Compactor,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
     dir: tempfile::TempDir,
@@ -106,6 +108,7 @@ impl Solo {
                 time: Mutex::default(),
                 backup_reports: Mutex::default(),
                 is_watched: false.into(),
+                ticks: AtomicU64::new(0),
                 feature_level: 1.into(),
                 next_request: AtomicU64::new(1),
                 request_bytes_max: REQUEST_BYTES_MAX,
@@ -121,11 +124,13 @@ impl Solo {
         let hold_reads = Arc::new(AtomicBool::new(false));
         let (shared, stopped) = (Arc::clone(&handle.shared), Arc::clone(&stop));
         let hold = Arc::clone(&hold_reads);
+        let compactor = store.compactor();
         let thread = std::thread::spawn(move || run(&shared, store, &hold, &stopped));
         Self {
             handle,
             hold_reads,
             volume,
+            compactor,
             stop,
             thread: Some(thread),
             dir,
@@ -179,6 +184,7 @@ fn status(joined: bool) -> MemberStatus {
             Arc::new([])
         },
         peers: Vec::new(),
+        resources: crate::Resources::default(),
     }
 }
 

@@ -28,6 +28,7 @@ struct Slot {
     dir: PathBuf,
     address: SocketAddr,
     config: NodeConfig,
+    limits: crate::Limits,
     member: Option<Running>,
     gate: Arc<Gate>,
     dialed: Arc<Dialed>,
@@ -79,6 +80,13 @@ impl TestCluster {
         let mut cluster = cluster.bootstrap();
         (1..len).for_each(|slot| cluster.grow(slot));
         cluster
+    }
+
+    /// Restarts a member with other limits.
+    pub(super) fn limit(&mut self, slot: usize, limits: crate::Limits) {
+        self.kill(slot);
+        self.slots[slot].limits = limits;
+        self.start(slot);
     }
 
     fn bootstrap(self) -> Self {
@@ -137,6 +145,7 @@ impl TestCluster {
             dir,
             address,
             config,
+            limits: crate::Limits::default(),
             member: None,
             gate: Arc::default(),
             dialed: Arc::default(),
@@ -178,6 +187,7 @@ impl TestCluster {
                 dir,
                 address: addresses[slot],
                 config,
+                limits: crate::Limits::default(),
                 member: None,
                 gate: Arc::default(),
                 dialed: Arc::default(),
@@ -213,7 +223,7 @@ impl TestCluster {
                 ..Dialer::real(None)
             },
         };
-        let member = Running::start(&slot.config, doors, peers, metrics)?;
+        let member = Running::start(&slot.config, slot.limits, doors, peers, metrics)?;
         slot.member = Some(member);
         Ok(())
     }
@@ -283,7 +293,13 @@ impl TestCluster {
             listeners: Vec::new(),
             dialer: Dialer::real(None),
         };
-        match Running::start(config, doors, peers, Arc::new(Metrics::default())) {
+        match Running::start(
+            config,
+            crate::Limits::default(),
+            doors,
+            peers,
+            Arc::new(Metrics::default()),
+        ) {
             Ok(_) => panic!("a second member runs on {}", dir.display()),
             Err(error) => error,
         }

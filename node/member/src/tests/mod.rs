@@ -10,6 +10,7 @@ mod heal;
 mod oversized;
 mod recover;
 mod repair;
+mod resources;
 
 use super::*;
 use crate::types::PeerView;
@@ -823,31 +824,6 @@ fn a_removed_members_directory_joins_anew_under_another_id_and_keeps_the_old_dat
     cluster.wait_for("the new member after a restart", || {
         cluster.id(2) == 777 && cluster.handle(2).status().leader != 0
     });
-}
-
-#[test]
-fn f12_a_leader_whose_disk_hangs_hands_over_and_then_ends() {
-    let mut cluster = TestCluster::of_static(3);
-    cluster.put(0, "before", "x");
-    let leader = cluster.await_leader();
-    cluster.gate(leader).close("wal/");
-    cluster.put_and_forget(leader, "during");
-    // It still runs and knows that it leads no more; one that had ended could not tell.
-    cluster.wait_for("the office to be handed over", || {
-        let status = cluster.handle(leader).status();
-        status.role == Role::Follower && ![0, status.member_id].contains(&status.leader)
-    });
-    let next = (leader + 1) % 3;
-    cluster.put(next, "during", "y");
-    let error = cluster.ended(leader).to_string();
-    assert!(error.contains("has not been synced for"), "{error}");
-    assert!(error.contains("Replace the disk"), "what to do: {error}");
-    cluster.gate(leader).open();
-    cluster.put(next, "after", "z");
-    cluster.start(leader);
-    for (key, value) in [("before", "x"), ("during", "y"), ("after", "z")] {
-        assert_eq!(cluster.get(leader, key).as_deref(), Some(value));
-    }
 }
 
 #[test]

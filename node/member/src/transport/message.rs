@@ -6,10 +6,11 @@ use super::frame::{FRAME_ITEMS_MAX, put_frame};
 use super::hello::check_urls;
 use crate::peer::{
     CallRefusal, ForwardRefusal, LeaseQuestion, MemberChange, MemberRequest, PeerMessage,
+    ResourceReport,
 };
 use quorate_base::codec::{Codec, DecodeError, Reader, codec};
 
-/// First bytes of the frames that are in no table. 3 to 9 and 16 to 25 are in [`PeerMessage`]'s,
+/// First bytes of the frames that are in no table. 3 to 9 and 16 to 26 are in [`PeerMessage`]'s,
 /// 11 to 15 in those of `SnapshotMessage`.
 pub(super) mod number {
     pub const HELLO: u8 = 1;
@@ -36,6 +37,7 @@ codec! {
         23 = Time { sent_ns, unix_ms },
         24 = BackupReport { report },
         25 = BackupCheck,
+        26 = Resources { report },
     }
 
     enum ForwardRefusal {
@@ -68,6 +70,7 @@ codec! {
         13 = MemberIdRemoved,
     }
 
+    struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes }
     struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
 }

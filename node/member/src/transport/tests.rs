@@ -282,7 +282,11 @@ fn what_must_arrive_once_or_not_at_all_is_not_kept_for_a_later_connection() {
     b.recorder
         .wait_for("delivery", |seen| !seen.delivered.is_empty());
     assert_eq!(b.recorder.state.lock().delivered, [(1, ping)]);
-    assert_eq!(once.len(), 5, "a forward and every call");
+    assert_eq!(
+        once.len(),
+        7,
+        "a forward, every call, and Raft's new messages"
+    );
 }
 
 #[test]

@@ -202,7 +202,10 @@ where
             }
         };
         let dismissed = async {
-            connection.client.dismissed().await;
+            tokio::select! {
+                () = connection.client.dismissed() => {}
+                _ = connection.context.dismissal() => {}
+            }
             permit.closing().cancel();
             std::future::pending().await
         };

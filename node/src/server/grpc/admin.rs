@@ -410,7 +410,8 @@ fn room(standing: &Standing) -> pb::Room {
     pb::Room {
         shortage: match standing.shortage {
             None => pb::Shortage::Unspecified,
-            Some(Shortage::Quota { .. }) => pb::Shortage::Quota,
+            // Older operators know no other reason to report.
+            Some(Shortage::Quota { .. } | Shortage::Memory(_)) => pb::Shortage::Quota,
             Some(Shortage::Disk { .. }) => pb::Shortage::Disk,
         }
         .into(),
@@ -418,6 +419,11 @@ fn room(standing: &Standing) -> pb::Room {
         quota: standing.quota_bytes.unwrap_or(0),
         disk: standing.disk.total_bytes,
         free: standing.disk.free_bytes,
+        exhausted_memory: match standing.shortage {
+            Some(Shortage::Memory(limit)) => limit.memory_bytes,
+            _ => 0,
+        },
+        disk_stalled: standing.has_stalled_disk(),
     }
 }
 

@@ -122,6 +122,14 @@ pub fn key_value(pair: KeyValue) -> mvccpb::KeyValue {
     }
 }
 
+pub fn event(event: kv::Event) -> mvccpb::Event {
+    mvccpb::Event {
+        r#type: event.is_deletion().into(),
+        kv: Some(key_value(event.kv)),
+        prev_kv: event.prev_kv.map(key_value),
+    }
+}
+
 pub fn range_result(result: RangeResult, header: Option<pb::ResponseHeader>) -> pb::RangeResponse {
     pb::RangeResponse {
         header,

@@ -30,6 +30,7 @@ pub mod watch_wire;
 
 use crate::server::conn::connection::Connection;
 use crate::server::conn::read_ahead::read_ahead;
+use crate::server::pieces::{self, Answer, Shape};
 use crate::service::budget::{SMALL_BYTES, Transfer};
 use crate::service::{ApiVersion, Code, Status, Terms, errors};
 use bytes::Bytes;
@@ -38,12 +39,13 @@ use frame::{
     while_open,
 };
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use h2::RecvStream;
 use h2::server::SendResponse;
+use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
 use methods::{Kind, Method, Rpc, unknown};
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::OnceLock;
 use std::time::Duration;
 use streams::Requests;
 
@@ -149,27 +151,45 @@ pub async fn call(
     rpc: Rpc,
     headers: HeaderMap,
     message: Message,
-) -> Result<Bytes, Status> {
+) -> Result<Answer, Status> {
     let uncounted = if message.held.is_some() {
         0
     } else {
         message.bytes.len()
     };
     let client = connection.client_of(&headers).await;
-    let call = client.call(terms(&headers, uncounted));
+    let (mut call, mut lists) = (client.call(terms(&headers, uncounted)), OnceLock::new());
+    if shape(rpc).is_some() {
+        call = call.in_pieces(&lists);
+    }
     let timeout = headers.get(GRPC_TIMEOUT).and_then(parse_timeout);
     // They may be many times larger than they were on the wire, and the answer may take long.
     drop(headers);
     let service = &connection.context.service;
-    let mut answer = pin!(dispatch::answer(
-        &connection.context,
-        call,
-        rpc,
-        message.bytes
-    ));
-    match timeout {
-        Some(timeout) => service.within(timeout, answer.as_mut()).await,
-        None => answer.await,
+    let frames = {
+        let mut answer = pin!(dispatch::answer(
+            &connection.context,
+            call,
+            rpc,
+            message.bytes
+        ));
+        match timeout {
+            Some(timeout) => service.within(timeout, answer.as_mut()).await,
+            None => answer.await,
+        }?
+    };
+    let lists = lists.take().unwrap_or_default();
+    Ok(Answer { frames, lists })
+}
+
+/// Returns the shape of a method's response, if that may be sent in pieces.
+fn shape(rpc: Rpc) -> Option<Shape> {
+    match rpc {
+        Rpc::Range => Some(Shape::Range),
+        Rpc::Put => Some(Shape::Put),
+        Rpc::DeleteRange => Some(Shape::DeleteRange),
+        Rpc::Txn => Some(Shape::Txn),
+        _ => None,
     }
 }
 
@@ -192,15 +212,57 @@ async fn unary(
     method.counters.received.inc();
     // Only these wait without a limit, and must leave their queue with the client.
     let queues = matches!(method.rpc, Rpc::Lock | Rpc::Campaign);
-    let frame = tokio::select! {
+    let made = tokio::select! {
         biased;
-        frame = call(connection, method.rpc, headers, message) => frame?,
+        made = call(connection, method.rpc, headers, message) => made?,
         _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Code::Cancelled),
     };
-    metrics.client_sent_bytes.inc_by(frame.len() as u64);
     method.counters.sent.inc();
-    answer(connection, respond, frame).await;
+    if let Some(shape) = shape(method.rpc).filter(|_| made.is_outline()) {
+        return Box::pin(answer_in_pieces(connection, respond, shape, made)).await;
+    }
+    metrics.client_sent_bytes.inc_by(made.frames.len() as u64);
+    answer(connection, respond, made.frames).await;
     Ok(Code::Ok)
+}
+
+async fn answer_in_pieces(
+    connection: &Connection,
+    respond: &mut SendResponse<Bytes>,
+    shape: Shape,
+    outline: Answer,
+) -> Result<Code, Status> {
+    let pieces = pieces::protobuf(&connection.client, shape, outline).await?;
+    let Ok(mut stream) = respond.send_response(head(), false) else {
+        return Ok(Code::Cancelled);
+    };
+    let status = send_pieces(connection, &mut stream, pieces, None).await;
+    let status = status.err().unwrap_or(Status::new(Code::Ok, ""));
+    let _ = stream.send_trailers(trailers(&status));
+    Ok(status.code)
+}
+
+/// Sends the pieces of one frame. A watch brings its `transfer`, and has no minimum rate.
+async fn send_pieces(
+    connection: &Connection,
+    stream: &mut SendStream<Bytes>,
+    mut pieces: pieces::Pieces,
+    mut transfer: Option<&mut Transfer>,
+) -> Result<(), Status> {
+    while let Some(piece) = pieces.try_next().await? {
+        connection
+            .context
+            .metrics
+            .server
+            .client_sent_bytes
+            .inc_by(piece.len() as u64);
+        let sent = match &mut transfer {
+            Some(transfer) => send_patiently(stream, transfer, piece).await,
+            None => send(stream, &connection.client.unsent, piece).await,
+        };
+        sent.map_err(|error| Status::new(Code::Cancelled, error.to_string()))?;
+    }
+    Ok(())
 }
 
 /// An error is one that the client has yet to be told.
@@ -269,7 +331,19 @@ async fn respond_to(
     let mut transfer = Transfer::new(&connection.client.unsent);
     let status = loop {
         let frames = match while_open(&mut stream, answers.try_next()).await {
-            Some(Ok(Some(frames))) => frames,
+            Some(Ok(Some(outline))) if outline.is_outline() => {
+                method.counters.sent.inc();
+                let sent = async {
+                    let pieces =
+                        pieces::protobuf(&connection.client, Shape::Watch, outline).await?;
+                    send_pieces(connection, &mut stream, pieces, Some(&mut transfer)).await
+                };
+                match Box::pin(sent).await {
+                    Ok(()) => continue,
+                    Err(status) => break status,
+                }
+            }
+            Some(Ok(Some(whole))) => whole.frames,
             Some(Ok(None)) => break Status::new(Code::Ok, ""),
             Some(Err(status)) => break status,
             None => return Ok(Code::Cancelled),

@@ -1,7 +1,7 @@
 //! Decodes a protobuf message from bytes, and encodes one into a gRPC frame.
 
 use crate::service::{Code, Status};
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 
 /// Bytes before each message: a flag and the length.
 pub const FRAME_HEADER_BYTES: usize = 5;
@@ -26,15 +26,20 @@ pub fn encode<M: prost::Message>(message: &M) -> Result<Bytes, Status> {
 
 /// Begins a frame, and makes room for its message.
 pub fn put_header(frame: &mut Vec<u8>, len: usize) -> Result<(), Status> {
-    let Ok(wire_len) = u32::try_from(len) else {
+    let header = header(len)?;
+    frame.reserve(FRAME_HEADER_BYTES + len);
+    frame.extend_from_slice(&header);
+    Ok(())
+}
+
+/// Returns the start of a frame whose message has this length.
+pub fn header(len: usize) -> Result<[u8; FRAME_HEADER_BYTES], Status> {
+    let Ok([a, b, c, d]) = u32::try_from(len).map(u32::to_be_bytes) else {
         let text = format!(
             "grpc: trying to send message larger than max ({len} vs. {})",
             u32::MAX
         );
         return Err(Status::new(Code::ResourceExhausted, text));
     };
-    frame.reserve(FRAME_HEADER_BYTES + len);
-    frame.put_u8(0);
-    frame.put_u32(wire_len);
-    Ok(())
+    Ok([0, a, b, c, d])
 }

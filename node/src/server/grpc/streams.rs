@@ -13,7 +13,8 @@ use super::protobuf::{decode, encode};
 use super::watch_wire;
 use crate::server::context::Context;
 use crate::server::http::reply::{unless, when_woken};
-use crate::service::{Call, Client, Code, Pages, Status, Terms, errors};
+use crate::server::pieces::Answer;
+use crate::service::{Call, Client, Code, Pages, Status, Terms};
 use bytes::Bytes;
 use futures_util::future::{self, FutureExt};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -33,8 +34,10 @@ const BLOB_BYTES: usize = 32 << 10;
 
 /// One message each.
 pub type Requests = BoxStream<'static, Result<Bytes, Status>>;
-/// One frame or several each. The first error ends the call.
-pub type Answers = BoxStream<'static, Result<Bytes, Status>>;
+/// The first error ends the call.
+pub type Answers = BoxStream<'static, Result<Answer, Status>>;
+/// One frame or several each.
+type Frames = BoxStream<'static, Result<Bytes, Status>>;
 
 /// A call that outlives the request with which it began.
 pub struct Streamed {
@@ -50,26 +53,29 @@ impl Streamed {
         mut requests: Requests,
     ) -> Result<Answers, Status> {
         let this = Arc::new(self);
-        let shutdown = this.context.shutdown.clone();
         // Most streams would never end, and keep the node from stopping.
-        let stopped = shutdown.cancelled_owned().map(|()| errors::STOPPED);
+        let stopped = this.context.dismissal();
+        let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
         if rpc == Rpc::HealthWatch {
-            return Ok(unless(this.health(only(&mut requests).await?), stopped));
+            return Ok(unless(
+                whole(this.health(only(&mut requests).await?)),
+                stopped,
+            ));
         }
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
             // A learner serves it, and it is needed most when there is no leader.
             return Ok(unless(
-                this.snapshot(only(&mut requests).await?).await?,
+                whole(this.snapshot(only(&mut requests).await?).await?),
                 stopped,
             ));
         }
         let leader_lost = this.client.call(terms).open_stream()?;
         let answers = match rpc {
             Rpc::Watch => this.watch(requests)?,
-            Rpc::LeaseKeepAlive => this.keep_alive(requests),
-            Rpc::RangeStream => this.range(only(&mut requests).await?)?,
-            Rpc::Observe => this.observe(only(&mut requests).await?),
+            Rpc::LeaseKeepAlive => whole(this.keep_alive(requests)),
+            Rpc::RangeStream => whole(this.range(only(&mut requests).await?)?),
+            Rpc::Observe => whole(this.observe(only(&mut requests).await?)),
             _ => {
                 return Err(Status::new(
                     Code::Internal,
@@ -94,11 +100,12 @@ impl Streamed {
     fn watch(self: Arc<Self>, requests: Requests) -> Result<Answers, Status> {
         let watches = Arc::new(self.call().watch()?);
         let answers = stream::try_unfold((self, Arc::clone(&watches)), |(this, watches)| async {
-            let (responses, context) = (watches.next().await?, &this.context);
-            let member = context.service.member();
-            let frames = watch_wire::encode(&responses, &member, context.receive_bytes_max())?;
-            Ok(Some((frames, (this, watches))))
+            let (next, context) = (watches.next_in_pieces().await?, &this.context);
+            let (member, bytes_max) = (context.service.member(), context.receive_bytes_max());
+            let answers = watch_wire::answers(&this.client, next, &member, bytes_max);
+            Ok::<_, Status>(Some((answers, (this, watches))))
         });
+        let answers = answers.try_flatten();
         let failures = requests.try_filter_map(move |message| {
             let watches = Arc::clone(&watches);
             async move {
@@ -110,7 +117,7 @@ impl Streamed {
     }
 
     /// Those that have come together are renewed together.
-    fn keep_alive(self: Arc<Self>, requests: Requests) -> Answers {
+    fn keep_alive(self: Arc<Self>, requests: Requests) -> Frames {
         let batches = stream::unfold((self, requests.fuse()), |(this, mut requests)| async {
             let mut messages = vec![requests.next().await?];
             while messages.len() < KEEP_ALIVES_MAX
@@ -141,7 +148,7 @@ impl Streamed {
         encode(&pb::LeaseKeepAliveResponse { header, id, ttl })
     }
 
-    fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Answers, Status> {
+    fn range(self: Arc<Self>, request: pb::RangeRequest) -> Result<Frames, Status> {
         let pages = Pages::new(
             convert::range(request),
             self.context.config.max_request_bytes,
@@ -161,7 +168,7 @@ impl Streamed {
         Ok(answers.boxed())
     }
 
-    async fn snapshot(self: Arc<Self>, _: pb::SnapshotRequest) -> Result<Answers, Status> {
+    async fn snapshot(self: Arc<Self>, _: pb::SnapshotRequest) -> Result<Frames, Status> {
         let download = self.call().snapshot().await?;
         let pieces = stream::try_unfold((self, download), |(this, download)| async {
             let Some((mut piece, rest)) = download.next(&this.client).await? else {
@@ -181,7 +188,7 @@ impl Streamed {
         Ok(pieces.try_flatten().boxed())
     }
 
-    fn observe(self: Arc<Self>, request: v3electionpb::LeaderRequest) -> Answers {
+    fn observe(self: Arc<Self>, request: v3electionpb::LeaderRequest) -> Frames {
         let answers = stream::try_unfold(
             (self, request.name, None),
             |(this, name, last)| async move {
@@ -199,7 +206,7 @@ impl Streamed {
     }
 
     /// The health once, and then whenever it changes.
-    fn health(self: Arc<Self>, request: tonic_health::pb::HealthCheckRequest) -> Answers {
+    fn health(self: Arc<Self>, request: tonic_health::pb::HealthCheckRequest) -> Frames {
         let answers = stream::unfold(
             (self, request.service, None),
             |(this, name, told)| async move {

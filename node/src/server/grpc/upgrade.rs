@@ -10,6 +10,7 @@ pub async fn versions(call: Call<'_>, message: Bytes) -> Result<Bytes, Status> {
     let standing = call.status().await?;
     encode(&pb::VersionsResponse {
         clock_warning: standing.clock_warning().unwrap_or_default(),
+        disk_warning: standing.disk_warning().unwrap_or_default(),
         ..response(&standing.member)
     })
 }

@@ -5,16 +5,19 @@
 
 use super::convert;
 use super::protobuf::put_header;
+use crate::server::pieces::Answer;
 use crate::service::{
-    MemberStatus, SharedEvent, Status, Watch, WatchPayload, WatchResponse, WatchStream,
+    Client, Lists, MemberStatus, Piece, SharedEvent, Status, Watch, WatchPayload, WatchResponse,
+    WatchStream,
 };
 use bytes::Bytes;
+use futures_util::stream::{self, Stream, StreamExt};
 use prost::Message;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::watch_create_request::FilterType;
 use quorate_api::etcdserverpb::watch_request::RequestUnion;
-use quorate_api::mvccpb;
 use quorate_kv::{Interval, Revision};
+use std::sync::Arc;
 
 /// Roughly the size of a response without its events.
 const HEAD_BYTES: usize = 48;
@@ -43,7 +46,7 @@ pub async fn carry_out(request: pb::WatchRequest, stream: &WatchStream) -> Resul
 }
 
 /// Frames the responses; those that may be fragmented in messages of less than `fragment_bytes`.
-pub fn encode(
+fn encode(
     responses: &[WatchResponse],
     member: &MemberStatus,
     fragment_bytes: usize,
@@ -53,21 +56,11 @@ pub fn encode(
     let mut frames = Vec::with_capacity(responses.len() * HEAD_BYTES + event_bytes);
     for response in responses {
         let (mut head, mut rest) = (head(response, member), response.events());
-        let may_split = matches!(response.news, WatchPayload::Events { fragment: true, .. });
+        let limit = may_split(response).then_some(fragment_bytes);
         loop {
-            let (mut count, mut bytes) = (0, 0);
-            for len in rest.iter().map(|event| encoded(event).len()) {
-                if may_split && count > 0 && head.encoded_len() + bytes + len >= fragment_bytes {
-                    break;
-                }
-                (count, bytes) = (count + 1, bytes + len);
-            }
+            let count = fitting(&head, rest, limit);
             head.fragment = count < rest.len();
-            put_header(&mut frames, head.encoded_len() + bytes)?;
-            head.encode_raw(&mut frames);
-            for event in &rest[..count] {
-                frames.extend_from_slice(encoded(event));
-            }
+            put_frame(&mut frames, &head, &rest[..count])?;
             rest = &rest[count..];
             if rest.is_empty() {
                 break;
@@ -75,6 +68,95 @@ pub fn encode(
         }
     }
     Ok(frames.into())
+}
+
+/// Frames the responses, or the outline of a large revision. A watcher that accepts fragments gets
+/// that revision as whole frames instead, which are read one at a time.
+pub fn answers(
+    client: &Client,
+    (responses, lists): (Vec<WatchResponse>, Lists),
+    member: &MemberStatus,
+    fragment_bytes: usize,
+) -> impl Stream<Item = Result<Answer, Status>> + use<> {
+    if lists.lists.is_empty() || !may_split(&responses[0]) {
+        let frames = encode(&responses, member, fragment_bytes);
+        return stream::iter([frames.map(|frames| Answer { frames, lists })]).left_stream();
+    }
+    let rest = Fragments {
+        head: head(&responses[0], member),
+        events: Vec::new(),
+        lists,
+    };
+    let client = client.clone();
+    let fragments = stream::try_unfold(Some(rest), move |rest| {
+        let client = client.clone();
+        async move {
+            let Some(mut rest) = rest else {
+                return Ok(None);
+            };
+            let (frame, rest) = client
+                .offload(move || Ok((rest.next(fragment_bytes)?, rest)))
+                .await?;
+            Ok(Some((frame.into(), rest.head.fragment.then_some(rest))))
+        }
+    });
+    fragments.boxed().right_stream()
+}
+
+/// The rest of a large revision.
+struct Fragments {
+    head: pb::WatchResponse,
+    /// The events that have been read and not sent.
+    events: Vec<Arc<SharedEvent>>,
+    lists: Lists,
+}
+
+impl Fragments {
+    fn next(&mut self, fragment_bytes: usize) -> Result<Bytes, Status> {
+        let mut count = fitting(&self.head, &self.events, Some(fragment_bytes));
+        while count == self.events.len()
+            && let Some(Piece::Events(events)) = self.lists.lists[0].next_piece()?
+        {
+            self.events.extend(events.into_iter().map(SharedEvent::new));
+            count = fitting(&self.head, &self.events, Some(fragment_bytes));
+        }
+        self.head.fragment = count < self.events.len();
+        let mut frame = Vec::new();
+        put_frame(&mut frame, &self.head, &self.events[..count])?;
+        self.events.drain(..count);
+        Ok(frame.into())
+    }
+}
+
+fn may_split(response: &WatchResponse) -> bool {
+    matches!(response.news, WatchPayload::Events { fragment: true, .. })
+}
+
+/// Returns how many of the events go into the next message. It is at least one, if there are any.
+fn fitting(head: &pb::WatchResponse, events: &[Arc<SharedEvent>], limit: Option<usize>) -> usize {
+    let Some(limit) = limit else {
+        return events.len();
+    };
+    let mut bytes = head.encoded_len();
+    let fitting = events.iter().take_while(|event| {
+        bytes += encoded(event).len();
+        bytes < limit
+    });
+    fitting.count().max(1).min(events.len())
+}
+
+fn put_frame(
+    frames: &mut Vec<u8>,
+    head: &pb::WatchResponse,
+    events: &[Arc<SharedEvent>],
+) -> Result<(), Status> {
+    let bytes: usize = events.iter().map(|event| encoded(event).len()).sum();
+    put_header(frames, head.encoded_len() + bytes)?;
+    head.encode_raw(frames);
+    events
+        .iter()
+        .for_each(|event| frames.extend_from_slice(encoded(event)));
+    Ok(())
 }
 
 fn head(response: &WatchResponse, member: &MemberStatus) -> pb::WatchResponse {
@@ -101,12 +183,7 @@ fn head(response: &WatchResponse, member: &MemberStatus) -> pb::WatchResponse {
 /// As a response that has nothing but this event: protobuf merges what is written in a row.
 fn encoded(shared: &SharedEvent) -> &Bytes {
     shared.encoded.get_or_init(|| {
-        let event = shared.event.clone();
-        let events = vec![mvccpb::Event {
-            r#type: event.is_deletion().into(),
-            kv: Some(convert::key_value(event.kv)),
-            prev_kv: event.prev_kv.map(convert::key_value),
-        }];
+        let events = vec![convert::event(shared.event.clone())];
         pb::WatchResponse {
             events,
             ..pb::WatchResponse::default()

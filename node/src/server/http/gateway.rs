@@ -11,14 +11,15 @@ use crate::server::conn::connection::{Connection, READ_ONLY};
 use crate::server::conn::receive::{Pieces, receive, split};
 use crate::server::grpc;
 use crate::server::grpc::frame::Message;
-use crate::server::grpc::methods::{Kind, Method};
-use crate::server::grpc::streams::Answers;
-use crate::service::{Code, Status};
+use crate::server::grpc::methods::{DESCRIPTORS, Kind, Method};
+use crate::server::grpc::protobuf;
+use crate::server::pieces::{self, Answer};
+use crate::service::{Client, Code, Piece, Status};
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderName, Response, StatusCode, header, request};
 use http_body_util::BodyExt;
-use prost_reflect::MethodDescriptor;
+use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::future::ready;
@@ -80,12 +81,46 @@ async fn unary(
         bytes: from_json(described.input(), &json)?,
         held: Some(held),
     };
-    let frame = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
-    let bytes = frame.len();
-    let convert = move || to_json(&described.output(), &frame, ["", ""]);
+    let answer = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
+    let (output, bytes) = (described.output(), answer.frames.len());
+    if answer.is_outline() {
+        let pieces = in_pieces(&connection.client, &output, answer, ["", ""])?;
+        return Ok(Payload::until_error(pieces, error_line));
+    }
+    let convert = move || to_json(&output, &answer.frames, ["", ""]);
     Ok(Payload::Whole(
         render(&connection.client, bytes, GROWTH, convert).await?,
     ))
+}
+
+/// Converts an outline. Each piece passes through a response that contains only its items.
+fn in_pieces(
+    client: &Client,
+    output: &MessageDescriptor,
+    outline: Answer,
+    around: [&str; 2],
+) -> Result<pieces::Pieces, Status> {
+    let array = |piece| {
+        let (name, number) = match piece {
+            Piece::Pairs(_) => ("etcdserverpb.RangeResponse", 2),
+            Piece::Events(_) => ("etcdserverpb.WatchResponse", 11),
+        };
+        let message = pieces::encode_items(number, piece);
+        let described = DESCRIPTORS
+            .get_message_by_name(name)
+            .expect("etcd defines it");
+        to_json(
+            &described,
+            &[&protobuf::header(message.len())?[..], &message].concat(),
+            ["", ""],
+        )
+    };
+    pieces::json(
+        client,
+        to_json(output, &outline.frames, around)?,
+        outline.lists,
+        array,
+    )
 }
 
 /// Requests are JSON objects in a row; each answer is a line, and a chunk, of its own.
@@ -127,7 +162,7 @@ async fn lines<E: Display + Send + 'static>(
     method: &Method,
     metadata: HeaderMap,
     pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
-) -> Result<Answers, Status> {
+) -> Result<pieces::Pieces, Status> {
     let (described, bytes_max) = (describe(method)?, json_bytes_max(connection));
     let (input, output, mut scan) = (described.input(), described.output(), ObjectScan::default());
     let objects = split(pieces, &connection.client.received, move |so_far| {
@@ -147,18 +182,20 @@ async fn lines<E: Display + Send + 'static>(
     let requests = stream::iter(first.map(Ok)).chain(requests).boxed();
     let answers = connection.open(method.rpc, metadata, requests).await?;
     let client = Arc::new(connection.client.clone());
-    let lines = answers.and_then(move |frames| {
-        let (client, output, bytes) = (Arc::clone(&client), output.clone(), frames.len());
-        let convert = move || to_json(&output, &frames, ["{\"result\":", "}\n"]);
+    let lines = answers.and_then(move |answer| {
+        const AROUND: [&str; 2] = ["{\"result\":", "}\n"];
+        let (client, output, bytes) = (Arc::clone(&client), output.clone(), answer.frames.len());
         async move {
-            Ok(client
+            if answer.is_outline() {
+                return in_pieces(&client, &output, answer, AROUND);
+            }
+            let convert = move || to_json(&output, &answer.frames, AROUND);
+            let all = client
                 .unsent
-                .count(render(&client, bytes, GROWTH, convert).await?))
+                .count(render(&client, bytes, GROWTH, convert).await?);
+            let each = all.split_inclusive(|byte| *byte == b'\n');
+            Ok(stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>()).boxed())
         }
-    });
-    let lines = lines.map_ok(|all| {
-        let each = all.split_inclusive(|byte| *byte == b'\n');
-        stream::iter(each.map(|line| Ok(all.slice_ref(line))).collect::<Vec<_>>())
     });
     Ok(lines.try_flatten().boxed())
 }

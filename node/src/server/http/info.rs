@@ -73,6 +73,8 @@ struct StatusJson<'a> {
     /// How far the machine's clock is ahead of the time that the member uses.
     clock_skew_ms: i64,
     clock_warning: Option<String>,
+    /// Names the members whose disks are stalled.
+    disk_warning: Option<String>,
     inflight_requests: usize,
     members: Vec<MemberJson<'a>>,
 }
@@ -133,6 +135,7 @@ pub fn status_of(context: &Context, standing: &Standing) -> Response<Bytes> {
         errors: standing.errors(),
         clock_skew_ms: standing.clock_skew_ms,
         clock_warning: standing.clock_warning(),
+        disk_warning: standing.disk_warning(),
         inflight_requests: standing.inflight_requests,
         members: member
             .members

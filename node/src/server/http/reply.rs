@@ -33,16 +33,25 @@ impl Payload {
     }
 }
 
+/// An error in the middle of a line is not shown, because its text would complete that line. An
+/// `EventSource` would then resume after a revision that it has only partly received.
 pub fn until_error(
     pieces: BoxStream<'_, Result<Bytes, Status>>,
     shown: fn(&Status) -> String,
 ) -> impl Stream<Item = Bytes> {
-    stream::unfold(Some(pieces), move |mut rest| async move {
-        Some(match rest.as_mut()?.next().await? {
-            Ok(piece) => (piece, rest),
-            Err(status) => (shown(&status).into(), None),
-        })
-    })
+    stream::unfold(
+        (Some(pieces), false),
+        move |(mut rest, is_open)| async move {
+            match rest.as_mut()?.next().await? {
+                Ok(piece) => {
+                    let is_open = piece.last().map_or(is_open, |byte| *byte != b'\n');
+                    Some((piece, (rest, is_open)))
+                }
+                Err(_) if is_open => None,
+                Err(status) => Some((shown(&status).into(), (None, false))),
+            }
+        },
+    )
 }
 
 /// Something went wrong; the three texts are what the client gets.
@@ -247,10 +256,10 @@ pub struct KeyValueJson {
 }
 
 /// The answers up to their end, or up to a failure from outside.
-pub fn unless(
-    mut answers: BoxStream<'static, Result<Bytes, Status>>,
+pub fn unless<T: Send + 'static>(
+    mut answers: BoxStream<'static, Result<T, Status>>,
     failure: impl Future<Output = Status> + Send + 'static,
-) -> BoxStream<'static, Result<Bytes, Status>> {
+) -> BoxStream<'static, Result<T, Status>> {
     let mut failure = when_woken(Box::pin(stream::once(failure).map(Err)));
     let both = stream::poll_fn(move |task| match failure.poll_next_unpin(task) {
         Poll::Pending => answers.poll_next_unpin(task),

@@ -16,8 +16,8 @@ use super::reply::{self, KeyValueJson, Payload, Problem, textual};
 use super::sse;
 use crate::server::conn::connection::{Connection, Surface, collect};
 use crate::server::conn::receive::{Pieces, Unreceived};
-use crate::server::percent;
-use crate::service::{Call, Code, Probe, Status, Terms, errors};
+use crate::server::{percent, pieces};
+use crate::service::{Call, Client, Code, Piece, Probe, Status, Terms, errors};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header, request};
 use quorate_api::{text, units};
@@ -26,6 +26,7 @@ use quorate_kv::{
     Revision, Txn, TxnOp, TxnOpResult,
 };
 use serde::{Deserialize, Serialize};
+use std::sync::OnceLock;
 
 /// Keys in one list, unless `limit` asks for fewer or more.
 const LIST_DEFAULT: i64 = 1_000;
@@ -110,7 +111,7 @@ async fn routed(
     }
     let client = connection.client_of(&head.headers).await;
     if path == "/watch" || path.starts_with("/watch/") {
-        return ("/watch", sse::watch(&client, head).await);
+        return ("/watch", sse::watch(context, &client, head).await);
     }
     let call = client.call(Terms::default());
     let (route, answer) = match path {
@@ -126,7 +127,7 @@ async fn routed(
             )
         }
         "/children" => ("/children", children(call, head).await),
-        "/key" | "/key/" => ("/key", list(call, head).await),
+        "/key" | "/key/" => return ("/key", list(&client, head).await),
         _ if path == "/livez" || path.starts_with("/livez/") => {
             ("/livez", probes::probe(context, head, Probe::Live).await)
         }
@@ -456,7 +457,8 @@ async fn delete_key(
 }
 
 /// `/key?prefix=…&limit=…&after=…`
-async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, Problem> {
+async fn list(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
+    let (call, mut lists) = (client.call(Terms::default()), OnceLock::new());
     if head.method != Method::GET {
         let mut problem = wrong_method(head, "GET");
         problem.remedy = format!("The path has no key. {KEY_REMEDY}");
@@ -493,7 +495,7 @@ async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, 
         revision,
         ..RangeRequest::new(interval)
     };
-    let listed = call.range(request, |result, _| {
+    let listed = call.in_pieces(&lists).range(request, |result, _| {
         let listed = Listed {
             kvs: result.kvs.into_iter().map(KeyValueJson::from).collect(),
             count: result.count,
@@ -502,7 +504,19 @@ async fn list(call: Call<'_>, head: &request::Parts) -> Result<Response<Bytes>, 
         };
         reply::json(StatusCode::OK, &listed)
     });
-    Ok(listed.await?)
+    let (head, text) = listed.await?.into_parts();
+    let Some(lists) = lists.take() else {
+        return Ok(Response::from_parts(head, Payload::Whole(text)));
+    };
+    let pieces = pieces::json(client, text, lists, |piece| match piece {
+        Piece::Pairs(pairs) => {
+            let pairs = Vec::from_iter(pairs.into_iter().map(KeyValueJson::from));
+            Ok(reply::json(StatusCode::OK, &pairs).into_body())
+        }
+        Piece::Events(_) => unreachable!("a range has only pairs"),
+    })?;
+    let payload = Payload::until_error(pieces, |status| format!("\n{}\n", status.message));
+    Ok(Response::from_parts(head, payload))
 }
 
 fn page(prefix: Bytes, after: Option<Vec<u8>>) -> Result<Interval, Problem> {

@@ -6,17 +6,26 @@
 use super::query::{flag, get, malformed, number, query, unknown_parameter};
 use super::render::render;
 use super::reply::{self, KeyValueJson, Payload, Problem, unless};
+use crate::server::context::Context;
 use crate::server::percent;
-use crate::service::{Client, Code, Status, Terms, Watch, WatchPayload, WatchResponse, errors};
-use futures_util::stream::{self, StreamExt};
+use crate::server::pieces::{self, Pieces};
+use crate::service::{
+    Client, Code, Lists, Piece, Status, Terms, Watch, WatchPayload, WatchResponse, errors,
+};
+use futures_util::future::{self, FutureExt};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::{HeaderValue, Response, StatusCode, header, request};
-use quorate_kv::{Interval, Revision};
-use serde_json::json;
+use quorate_kv::{Event, Interval, Revision};
+use serde_json::{Value, json};
 
 /// JSON writes a control character as six bytes.
 const GROWTH: usize = 6;
 
-pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Payload>, Problem> {
+pub async fn watch(
+    context: &Context,
+    client: &Client,
+    head: &request::Parts,
+) -> Result<Response<Payload>, Problem> {
     let watch = get(head, || read(head))?;
     let start = watch.start;
     // A member that is cut off says so, and its client can go to another.
@@ -42,7 +51,11 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
     let messages = stream::try_unfold(
         (watches, client.clone()),
         move |(watches, client)| async move {
-            let batch = watches.next().await?;
+            let (batch, lists) = watches.next_in_pieces().await?;
+            if !lists.lists.is_empty() {
+                let pieces = in_pieces(&client, &batch[0], lists)?;
+                return Ok(Some((pieces, (watches, client))));
+            }
             let events = batch.iter().flat_map(WatchResponse::events);
             let bytes = events.map(|shared| shared.event.bytes()).sum();
             let show_all = move || {
@@ -53,10 +66,12 @@ pub async fn watch(client: &Client, head: &request::Parts) -> Result<Response<Pa
             let text = client
                 .unsent
                 .count(render(&client, bytes, GROWTH, show_all).await?);
-            Ok::<_, Status>(Some((text, (watches, client))))
+            Ok::<_, Status>(Some((stream::iter([Ok(text)]).boxed(), (watches, client))))
         },
     );
-    let payload = Payload::until_error(unless(messages.boxed(), leader_lost), |status| {
+    let ended = future::select(context.dismissal().boxed(), leader_lost.boxed());
+    let ended = ended.map(|it| it.factor_first().0);
+    let payload = Payload::until_error(unless(messages.try_flatten().boxed(), ended), |status| {
         let code = quorate_member::metrics::CODES[status.code as usize];
         format!(
             "event: error\ndata: {}\n\n",
@@ -124,18 +139,35 @@ fn show(response: &WatchResponse, start: Revision) -> Result<String, Status> {
     };
     let revisions = events.chunk_by(|a, b| a.event.kv.mod_revision == b.event.kv.mod_revision);
     let messages = revisions.map(|events| {
-        let revision = events[0].event.kv.mod_revision.0;
-        let events = events.iter().map(|shared| {
-            let event = shared.event.clone();
-            let kind = if event.is_deletion() { "delete" } else { "put" };
-            let mut shown = json!({"type": kind, "kv": KeyValueJson::from(event.kv)});
-            if let Some(before) = event.prev_kv {
-                shown["prev_kv"] = json!(KeyValueJson::from(before));
-            }
-            shown
-        });
-        let data = json!({"revision": revision, "events": events.collect::<Vec<_>>()});
-        format!("id: {revision}\ndata: {data}\n\n")
+        let shown = events.iter().map(|shared| shared.event.clone());
+        message(events[0].event.kv.mod_revision, shown)
     });
     Ok(messages.collect())
+}
+
+fn message(revision: Revision, events: impl Iterator<Item = Event>) -> String {
+    let data = json!({"revision": revision.0, "events": array(events)});
+    format!("id: {revision}\ndata: {data}\n\n")
+}
+
+fn array(events: impl Iterator<Item = Event>) -> Value {
+    let shown = events.map(|event| {
+        let kind = if event.is_deletion() { "delete" } else { "put" };
+        let mut shown = json!({"type": kind, "kv": KeyValueJson::from(event.kv)});
+        if let Some(before) = event.prev_kv {
+            shown["prev_kv"] = json!(KeyValueJson::from(before));
+        }
+        shown
+    });
+    shown.collect()
+}
+
+/// Returns the pieces of the message of one large revision.
+fn in_pieces(client: &Client, outline: &WatchResponse, lists: Lists) -> Result<Pieces, Status> {
+    let revision = lists.lists[0].revision().unwrap_or_default();
+    let text = message(revision, outline.events().iter().map(|it| it.event.clone()));
+    pieces::json(client, text.into(), lists, |piece| match piece {
+        Piece::Events(events) => Ok(array(events.into_iter()).to_string().into()),
+        Piece::Pairs(_) => unreachable!("a watch has only events"),
+    })
 }

@@ -82,13 +82,16 @@ where
     let frames = frames.try_filter(|it| ready(it.is_text() || it.is_binary()));
     let lines = call(frames.map_ok(Message::into_data).chain(ending).boxed());
     let mut lines = pin!(lines.take_until(left.cancelled()));
-    while let Some(line) = lines.next().await {
-        let (mut rest, mut kind) = (line.slice_ref(line.trim_ascii()), Data::Text);
+    let mut kind = Data::Text;
+    // A long line comes in several parts, and only the last one ends with a line break.
+    while let Some(part) = lines.next().await {
+        let (mut rest, ends) = (part.slice_ref(part.trim_ascii()), part.ends_with(b"\n"));
         while !rest.is_empty() {
             let piece = rest.split_to(rest.len().min(FRAME_BYTES_MAX));
-            let frame = Frame::message(piece, OpCode::Data(kind), rest.is_empty());
+            let is_final = ends && rest.is_empty();
+            let frame = Frame::message(piece, OpCode::Data(kind), is_final);
             sink.send(Message::Frame(frame)).await.ok()?;
-            kind = Data::Continue;
+            kind = if is_final { Data::Text } else { Data::Continue };
         }
     }
     sink.close().await.ok()

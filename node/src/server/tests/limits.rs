@@ -23,14 +23,14 @@ const BYTES_MAX: usize = 8 << 20;
 fn small() -> Served {
     let solo = Solo::joined();
     let service = service(&solo, None, |config| {
-        config.received_bytes_max = BYTES_MAX;
-        config.unsent_bytes_max = BYTES_MAX;
+        config.limits.received_bytes = BYTES_MAX;
+        config.limits.unsent_bytes = BYTES_MAX;
     });
     Served::with_service(solo, service, |_| {})
 }
 
 /// An HTTP/2 connection whose client takes so many bytes of each answer.
-async fn connect(served: &Served, window: u32) -> SendRequest<Bytes> {
+pub(super) async fn connect(served: &Served, window: u32) -> SendRequest<Bytes> {
     let stream = TcpStream::connect(served.address()).await.unwrap();
     let (client, connection) = h2::client::Builder::new()
         .initial_window_size(window)
@@ -48,7 +48,7 @@ fn call(method: &str) -> Request<()> {
         .unwrap()
 }
 
-async fn metric(served: &Served, name: &str) -> usize {
+pub(super) async fn metric(served: &Served, name: &str) -> usize {
     let text = http::get(served, "/metrics").await.body;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let value = line.unwrap_or_else(|| panic!("{name} is missing"));

@@ -4,6 +4,8 @@ mod compaction;
 mod grpc;
 mod http;
 mod limits;
+mod pieces;
+mod resources;
 mod settings;
 mod tls;
 
@@ -30,7 +32,10 @@ fn service(
     file: Option<PathBuf>,
     change: impl FnOnce(&mut service::Config),
 ) -> Arc<Service> {
-    let mut config = service::Config::of(&NodeConfig::managed("solo", "unused"));
+    let mut config = service::Config::of(
+        &NodeConfig::managed("solo", "unused"),
+        quorate_member::Limits::default(),
+    );
     change(&mut config);
     let (handle, clock) = (solo.handle.clone(), Arc::new(SystemClock::new()));
     let metrics = Arc::new(Metrics::default());

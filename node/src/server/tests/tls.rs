@@ -80,7 +80,10 @@ impl Secure {
         let values = crate::settings::Settings::open(base, Some(file), &metrics.server).unwrap();
         let values = Arc::new(values);
         let service = Service::new(
-            service::Config::of(&NodeConfig::managed("solo", "unused")),
+            service::Config::of(
+                &NodeConfig::managed("solo", "unused"),
+                quorate_member::Limits::default(),
+            ),
             handle,
             clock,
             Box::new(quorate_base::env::sim::Tape::new(1)),

@@ -6,20 +6,26 @@
 //! the others. A request that finds no free memory evicts the transfer that has been stalled
 //! longest.
 //!
+//! Reservations that wait form a queue, and no other one may take the memory that the first needs.
+//! A reservation of more than a quarter of the budget counts as a quarter, so that it fits beside
+//! small ones. Only one of those exists at a time.
+//!
 //! The connections of a keyspace form a group, which together may hold as much as one connection.
 
+mod queue;
 mod stalls;
 
 pub(crate) use stalls::{PACE_BYTES_PER_S, Transfer};
 
 use bytes::Bytes;
 use prometheus::IntCounter;
+use queue::Queue;
 use quorate_base::env::{Clock, within};
 use stalls::Stalls;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// An answer up to this size is not counted: there is always room for it.
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
@@ -35,6 +41,8 @@ pub(crate) struct Budget {
     bytes_max: usize,
     allowance_bytes: usize,
     stalls: Stalls,
+    queue: Queue,
+    oversized: Arc<Semaphore>,
     evictions: Option<IntCounter>,
     clock: Arc<dyn Clock>,
     held: AtomicUsize,
@@ -56,6 +64,8 @@ impl Budget {
             bytes_max,
             allowance_bytes: ALLOWANCE_BYTES.min(bytes_max / 128),
             stalls: Stalls::default(),
+            queue: Queue::default(),
+            oversized: Arc::new(Semaphore::new(1)),
             evictions,
             clock,
             held: AtomicUsize::new(0),
@@ -65,6 +75,31 @@ impl Budget {
 
     pub(crate) fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
+    }
+
+    /// Repeats `attempt` whenever memory is freed, and evicts stalled transfers in between.
+    async fn retry(
+        &self,
+        mut attempt: impl FnMut() -> bool,
+        is_worth_waiting: impl Fn() -> bool,
+    ) -> bool {
+        let grown = async {
+            loop {
+                let mut freed = std::pin::pin!(self.freed.notified());
+                // Before the attempt, or memory that is freed in between would go unnoticed.
+                freed.as_mut().enable();
+                if attempt() {
+                    return true;
+                }
+                if self.stalls.evict_oldest(self.clock.monotonic_ns()) {
+                    self.evictions.iter().for_each(IntCounter::inc);
+                } else if !is_worth_waiting() {
+                    return false;
+                }
+                within(&*self.clock, EVICTION_INTERVAL, freed).await;
+            }
+        };
+        within(&*self.clock, ROOM_TIMEOUT, grown).await == Some(true)
     }
 }
 
@@ -96,7 +131,10 @@ impl Share {
 
     /// Whether this connection holds all it may. It is cheap enough to call before every response.
     pub(crate) fn is_used_up(&self) -> bool {
-        let left = self.budget.bytes_max.saturating_sub(self.budget.held());
+        let left = self
+            .budget
+            .bytes_max
+            .saturating_sub(self.budget.held() + self.budget.queue.claimed());
         self.held_with_group() >= left
     }
 
@@ -111,7 +149,10 @@ impl Share {
 
     /// Returns whether a reservation of `bytes` would succeed now.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        self.fits(self.capped(bytes), self.budget.held())
+        self.fits(
+            self.capped(bytes),
+            self.budget.held() + self.budget.queue.claimed(),
+        )
     }
 
     fn fits(&self, bytes: usize, held_by_all: usize) -> bool {
@@ -121,16 +162,28 @@ impl Share {
                 <= budget.bytes_max.saturating_sub(held_by_all + bytes)
     }
 
-    /// More than a connection may ever hold counts as all of that. It has its turn when no other
-    /// connection holds anything.
     fn capped(&self, bytes: usize) -> usize {
-        bytes.min(self.budget.bytes_max / 2)
+        bytes.min(self.budget.bytes_max / 4)
     }
 
     /// Reserves memory, and waits for it if necessary. Returns `None` after a timeout.
     pub(crate) async fn wait(self: &Arc<Self>, bytes: usize) -> Option<Held> {
-        let mut held = self.nothing();
-        Box::pin(held.grow_while(self.capped(bytes), || true))
+        let (budget, counted, mut held) = (&self.budget, self.capped(bytes), self.nothing());
+        let mut place = budget.queue.place();
+        let attempt = || {
+            if counted < bytes && held.oversized.is_none() {
+                held.oversized = Arc::clone(&budget.oversized).try_acquire_owned().ok();
+            }
+            let may_grow = counted == bytes || held.oversized.is_some();
+            if may_grow && held.grow_beside(counted, place.claimed_by_others()) {
+                return true;
+            }
+            // A connection that waits because of its own share must not hold up the others.
+            let (own, needed) = (self.held_with_group(), self.held_with_group() + 2 * counted);
+            place.claim((may_grow && own <= budget.bytes_max / 16).then_some(needed));
+            false
+        };
+        Box::pin(budget.retry(attempt, || true))
             .await
             .then_some(held)
     }
@@ -144,7 +197,7 @@ impl Share {
     /// Counts memory that is in use already, even if that exceeds the budget.
     pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> Held {
         let mut held = self.nothing();
-        held.add(self.capped(bytes));
+        held.add(bytes.min(self.budget.bytes_max / 2));
         held
     }
 
@@ -153,6 +206,7 @@ impl Share {
             share: Arc::clone(self),
             bytes: 0,
             grouped_bytes: 0,
+            oversized: None,
         }
     }
 }
@@ -163,13 +217,18 @@ pub(crate) struct Held {
     bytes: usize,
     /// The part of `bytes` that was reserved after the share joined its group.
     grouped_bytes: usize,
+    oversized: Option<OwnedSemaphorePermit>,
 }
 
 impl Held {
     #[must_use]
     pub(crate) fn grow(&mut self, bytes: usize) -> bool {
+        self.grow_beside(bytes, self.share.budget.queue.claimed())
+    }
+
+    fn grow_beside(&mut self, bytes: usize, claimed: usize) -> bool {
         let share = &self.share;
-        let grown = |held| share.fits(bytes, held).then_some(held + bytes);
+        let grown = |held| share.fits(bytes, held + claimed).then_some(held + bytes);
         let taken = (share.budget.held).fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown);
         if taken.is_ok() {
             self.add_to_share(bytes);
@@ -185,28 +244,7 @@ impl Held {
         }
         let budget = Arc::clone(&self.share.budget);
         let has_stalls = || budget.stalls.has_suspect(budget.clock.monotonic_ns());
-        Box::pin(self.grow_while(bytes, has_stalls)).await
-    }
-
-    async fn grow_while(&mut self, bytes: usize, is_worth_waiting: impl Fn() -> bool) -> bool {
-        let budget = Arc::clone(&self.share.budget);
-        let grown = async {
-            loop {
-                let mut freed = std::pin::pin!(budget.freed.notified());
-                // Before the attempt, or memory that is freed in between would go unnoticed.
-                freed.as_mut().enable();
-                if self.grow(bytes) {
-                    return true;
-                }
-                if budget.stalls.evict_oldest(budget.clock.monotonic_ns()) {
-                    budget.evictions.iter().for_each(IntCounter::inc);
-                } else if !is_worth_waiting() {
-                    return false;
-                }
-                within(&*budget.clock, EVICTION_INTERVAL, freed).await;
-            }
-        };
-        within(&*budget.clock, ROOM_TIMEOUT, grown).await == Some(true)
+        Box::pin(budget.retry(|| self.grow(bytes), has_stalls)).await
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -333,7 +371,8 @@ mod tests {
             drop(held);
         };
         let healthy = Share::new(&budget);
-        let ((), room) = tokio::join!(stalled, healthy.wait(400));
+        let _other = Share::new(&budget).hold(100).unwrap();
+        let ((), room) = tokio::join!(stalled, healthy.wait(250));
         assert!(room.is_some());
     }
 
@@ -350,16 +389,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_is_let_in_when_room_is_given_back() {
+    async fn one_oversized_reservation_at_a_time_fits_beside_small_ones() {
         let budget = budget(1000);
-        let (first, second) = (Share::new(&budget), Share::new(&budget));
-        // More than there is: counts as half.
+        let [small, first, second] = [(); 3].map(|()| Share::new(&budget));
+        let _small = small.hold(100).unwrap();
         let large = first.wait(5000).await.unwrap();
-        assert_eq!(budget.held(), 500);
-        assert!(second.hold(400).is_none());
-        let waiting = tokio::spawn(async move { second.wait(400).await.is_some() });
-        tokio::task::yield_now().await;
+        assert_eq!(budget.held(), 350);
+        let mut waiting = std::pin::pin!(second.wait(400));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        assert!(small.hold(100).is_some());
         drop(large);
-        assert!(waiting.await.unwrap());
+        assert!(waiting.await.is_some());
+    }
+
+    #[tokio::test]
+    async fn later_reservations_leave_the_first_waiting_one_its_memory() {
+        let budget = budget(1000);
+        let mut small = Vec::from_iter((0..12).map(|_| Share::new(&budget).hold(50).unwrap()));
+        let large = Share::new(&budget);
+        let mut waiting = std::pin::pin!(large.wait(250));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        small.truncate(10);
+        assert!(Share::new(&budget).hold(50).is_none());
+        let _large = waiting.await.unwrap();
+        assert!(Share::new(&budget).hold(50).is_some());
     }
 }

@@ -177,7 +177,7 @@ impl Scope {
     }
 
     /// Counts a large response as several requests.
-    pub(super) fn charge_response(&self, bytes: u64, prepaid: Prepaid) {
+    pub(in crate::service) fn charge_response(&self, bytes: u64, prepaid: Prepaid) {
         let bytes = bytes.saturating_sub(prepaid.0);
         if let Some((keyspace, tenant)) = &self.0
             && bytes >= RESPONSE_BYTES_PER_REQUEST

@@ -8,8 +8,8 @@ use crate::service::watch::types::{SharedEvent, Watch, WatchPayload, WatchRespon
 use bytes::Bytes;
 use quorate_kv::keyspace::{Keyspace, ROOT_PREFIX};
 use quorate_kv::{
-    Browse, DeleteRange, DeleteRangeResult, Interval, KeyValue, Page, Put, PutResult, RangeRequest,
-    RangeResult, Revision, Txn, TxnOp, TxnOpResult, TxnResult,
+    Browse, DeleteRange, Event, Interval, KeyValue, Page, Put, RangeRequest, RangeResult, Revision,
+    Txn, TxnOp, TxnOpResult,
 };
 use std::sync::Arc;
 
@@ -35,6 +35,14 @@ impl Scope {
     /// Translates a response to the client's keys, and counts its size toward the request rate.
     pub(in crate::service) fn outbound<T: Outbound>(&self, response: T) -> Result<T, Status> {
         self.outbound_prepaid(response, Prepaid::default())
+    }
+
+    /// Translates a piece of a response whose size has been counted already.
+    pub(in crate::service) fn strip<T: Outbound>(&self, mut piece: T) -> Result<T, Status> {
+        self.keyspace()
+            .map(|it| piece.remove_prefix(it))
+            .transpose()?;
+        Ok(piece)
     }
 
     /// Like [`Scope::outbound`], for a response that has passed [`Scope::admit_response`].
@@ -170,27 +178,20 @@ impl Outbound for RangeResult {
     }
 }
 
-impl Outbound for PutResult {
+impl Outbound for TxnOpResult {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
-        self.prev_kv.remove_prefix(keyspace)
+        match self {
+            Self::Range(result) => result.remove_prefix(keyspace),
+            Self::Put { result, .. } => result.prev_kv.remove_prefix(keyspace),
+            Self::DeleteRange { result, .. } => result.prev_kvs.remove_prefix(keyspace),
+            Self::Txn(result) => result.responses.remove_prefix(keyspace),
+        }
     }
 }
 
-impl Outbound for DeleteRangeResult {
+impl Outbound for Event {
     fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
-        self.prev_kvs.remove_prefix(keyspace)
-    }
-}
-
-impl Outbound for TxnResult {
-    fn remove_prefix(&mut self, keyspace: &Keyspace) -> Result<u64, Status> {
-        let sizes = self.responses.iter_mut().map(|response| match response {
-            TxnOpResult::Range(result) => result.remove_prefix(keyspace),
-            TxnOpResult::Put { result, .. } => result.remove_prefix(keyspace),
-            TxnOpResult::DeleteRange { result, .. } => result.remove_prefix(keyspace),
-            TxnOpResult::Txn(result) => result.remove_prefix(keyspace),
-        });
-        sizes.sum()
+        Ok(self.kv.remove_prefix(keyspace)? + self.prev_kv.remove_prefix(keyspace)?)
     }
 }
 
@@ -216,8 +217,7 @@ impl Outbound for WatchResponse {
 /// Returns the keyspace's view of an event, which all of its watchers share.
 fn stripped(shared: &SharedEvent, keyspace: &Keyspace) -> Result<Arc<SharedEvent>, Status> {
     let mut event = shared.event.clone();
-    event.kv.remove_prefix(keyspace)?;
-    event.prev_kv.remove_prefix(keyspace)?;
+    event.remove_prefix(keyspace)?;
     Ok(Arc::clone(
         shared.stripped.get_or_init(|| SharedEvent::new(event)),
     ))

@@ -182,13 +182,17 @@ impl HeldEvents {
 struct Collected {
     events: Vec<Event>,
     bytes: usize,
+    bytes_max: usize,
     /// Contains the keys of all events that were left out.
     omitted: Option<Interval>,
 }
 
 impl Collected {
-    fn read(cursor: &Cursor) -> Result<Self, kv::Error> {
-        let mut all = Self::default();
+    fn read(cursor: &Cursor, bytes_max: usize) -> Result<Self, kv::Error> {
+        let mut all = Self {
+            bytes_max,
+            ..Self::default()
+        };
         cursor.writes(|write| match write {
             Write::Key(event) => all.add(event),
             Write::Range(range) if range.keys > DELETED_KEYS_MAX || all.is_full() => {
@@ -200,7 +204,7 @@ impl Collected {
     }
 
     fn is_full(&self) -> bool {
-        self.bytes > REVISION_BYTES_MAX
+        self.bytes > self.bytes_max
     }
 
     fn add(&mut self, event: Event) {
@@ -234,7 +238,8 @@ fn dispatch_next(
     if !cursor.advance(Revision(i64::MAX)) {
         return Ok(false);
     }
-    let (revision, mut collected) = (cursor.revision(), Collected::read(cursor)?);
+    let bytes_max = REVISION_BYTES_MAX.min(service.config.whole_bytes_max);
+    let (revision, mut collected) = (cursor.revision(), Collected::read(cursor, bytes_max)?);
     let matches = loop {
         if collected.omitted.is_some() {
             // Earlier revisions go before the replay.
@@ -255,7 +260,7 @@ fn dispatch_next(
     };
     let mut variants = Variants::new(&collected.events);
     for found in matches {
-        match variants.list(cursor, &found) {
+        match variants.list(cursor, &found, bytes_max) {
             Ok(Some(list)) => hand_out(service, &found, &list, held),
             // An error affects only this group, because earlier groups already have the revision.
             Ok(None) | Err(_) => {
@@ -302,7 +307,12 @@ impl<'a> Variants<'a> {
     }
 
     /// Returns `None` if the previous values are too large.
-    fn list(&mut self, cursor: &Cursor, found: &Match) -> Result<Option<EventList>, kv::Error> {
+    fn list(
+        &mut self,
+        cursor: &Cursor,
+        found: &Match,
+        bytes_max: usize,
+    ) -> Result<Option<EventList>, kv::Error> {
         self.shared.resize_with(self.events.len(), Default::default);
         let mut list = Vec::with_capacity(found.events.len());
         for &at in &found.events {
@@ -311,7 +321,7 @@ impl<'a> Variants<'a> {
                 let mut event = self.events[at].clone();
                 if found.prev_kv {
                     self.previous_bytes += cursor.previous_bytes(&event);
-                    if self.previous_bytes > REVISION_BYTES_MAX {
+                    if self.previous_bytes > bytes_max {
                         return Ok(None);
                     }
                     cursor.add_previous(&mut event)?;

@@ -185,7 +185,7 @@ mod tests {
         };
         assert!((1..=10).all(|watcher| outbox.offer(watcher, response.clone(), 1 << 20)));
         let small = Share::new(&Budget::new(1 << 20, Arc::new(SystemClock::new())));
-        let _taken = small.hold(1000);
+        let _taken = small.hold(300 << 10).unwrap();
         assert!(matches!(outbox.take(|_| true, &small), Taken::NeedsRoom(_)));
         for _ in 1..=10 {
             assert_eq!(budget.held() >> 20, 1);

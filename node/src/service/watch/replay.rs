@@ -2,7 +2,7 @@
 
 use super::hub::REPLAY_REVISIONS_MAX;
 use super::types::{SharedEvent, Watch};
-use quorate_kv::{self as kv, Cursor, Event, Interval, Reader, Revision, Write};
+use quorate_kv::{self as kv, Cursor, Event, Events, Interval, Reader, Revision, Write};
 use std::sync::Arc;
 
 /// The revisions that a replay scans before other clients have their turn.
@@ -11,8 +11,16 @@ const SCANNED_REVISIONS_MAX: usize = 20_000;
 pub enum Replayed {
     /// The events of whole revisions, and the last revision that was scanned.
     Events(Vec<Arc<SharedEvent>>, Revision),
-    /// The first revision alone needs this many bytes.
-    NeedsBytes(usize),
+    /// The first revision with events is too large by itself.
+    Large(LargeRevision),
+}
+
+pub struct LargeRevision {
+    pub revision: Revision,
+    pub events: Events,
+    /// The number of the watcher's events, and their size.
+    pub count: usize,
+    pub bytes: usize,
 }
 
 /// Reads revisions from `from` to at most `to`, while their events fit into `bytes_max`.
@@ -32,12 +40,17 @@ pub fn read(
         if revisions == REPLAY_REVISIONS_MAX || !cursor.advance(to) {
             break;
         }
-        let (found, found_bytes) = wanted(&cursor, watch, bytes_max - bytes)?;
+        let (found, count, found_bytes) = wanted(&cursor, watch, bytes_max - bytes)?;
         if found_bytes > bytes_max - bytes {
             let has_progressed = before >= from;
             return Ok(match has_progressed {
                 true => Replayed::Events(events, before),
-                false => Replayed::NeedsBytes(found_bytes),
+                false => Replayed::Large(LargeRevision {
+                    revision: cursor.revision(),
+                    events: cursor.events(watch.interval.clone()),
+                    count,
+                    bytes: found_bytes,
+                }),
             });
         }
         bytes += found_bytes;
@@ -52,16 +65,17 @@ pub fn read(
     Ok(Replayed::Events(events, cursor.revision()))
 }
 
-/// Returns the watcher's events in the present revision, and their size with previous values. The
-/// list is incomplete if the size exceeds `bytes_max`.
+/// Returns the watcher's events in the present revision, their number, and their size with previous
+/// values. The list is incomplete if the size exceeds `bytes_max`.
 fn wanted(
     cursor: &Cursor,
     watch: &Watch,
     bytes_max: usize,
-) -> Result<(Vec<Event>, usize), kv::Error> {
-    let (mut events, mut bytes) = (Vec::new(), 0);
+) -> Result<(Vec<Event>, usize, usize), kv::Error> {
+    let (mut events, mut count, mut bytes) = (Vec::new(), 0, 0);
     let mut add = |event: Event| {
         if watch.wants(&event) {
+            count += 1;
             bytes += event.bytes()
                 + if watch.prev_kv {
                     cursor.previous_bytes(&event)
@@ -78,5 +92,5 @@ fn wanted(
         Write::Range(_) if watch.no_delete => {}
         Write::Range(range) => cursor.expand(&range, &watch.interval, &mut add),
     })?;
-    Ok((events, bytes))
+    Ok((events, count, bytes))
 }

@@ -14,8 +14,9 @@ use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Code, Status};
 use crate::service::keyspace::{Scope, check_stream};
 use crate::service::permissions::Request;
+use crate::service::response::{List, Lists, PIECE_BYTES, Source};
 use quorate_base::env::threads::spawn;
-use quorate_kv::{self as kv, Reader, Revision};
+use quorate_kv::{self as kv, Event, PLACEHOLDER, Reader, Revision};
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
@@ -31,9 +32,6 @@ const MERGED_BYTES_MIN: usize = 8 << 10;
 const COPIES: usize = 2;
 /// How often a replay looks whether a snapshot has been installed.
 const STATE_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The events of whole revisions, and the last revision that was scanned.
-type History = Result<(Vec<Arc<SharedEvent>>, Revision), kv::Error>;
 
 /// Any number of watchers whose responses come in one order. They end when it is dropped.
 pub struct WatchStream {
@@ -176,6 +174,15 @@ impl WatchStream {
 
     /// Waits for the next responses. Nothing is lost when the wait is given up.
     pub async fn next(&self) -> Result<Vec<WatchResponse>, Status> {
+        Ok(self.next_with(false).await?.0)
+    }
+
+    /// Like [`WatchStream::next`], but a large revision comes alone, as an outline with one list.
+    pub async fn next_in_pieces(&self) -> Result<(Vec<WatchResponse>, Lists), Status> {
+        self.next_with(true).await
+    }
+
+    async fn next_with(&self, takes_pieces: bool) -> Result<(Vec<WatchResponse>, Lists), Status> {
         let (service, unsent) = (&self.client.service, &self.client.unsent);
         loop {
             let next = poll_fn(|task| {
@@ -185,26 +192,39 @@ impl WatchStream {
                     .lock()
                     .poll(self.number, current, unsent, task.waker())
             });
-            let responses = match next.await? {
-                Next::Send(responses) => responses,
+            let (responses, lists) = match next.await? {
+                Next::Send(responses) => (responses, Lists::default()),
                 Next::AwaitRoom(bytes) => {
                     // The caller counts the response when it has encoded it, before it waits again.
-                    drop(unsent.wait(bytes).await);
+                    drop(
+                        unsent
+                            .wait(bytes)
+                            .await
+                            .ok_or(errors::WATCH_WITHOUT_MEMORY)?,
+                    );
                     continue;
                 }
                 Next::Replay(replay, watch, to) => {
-                    Vec::from_iter(self.replay(replay, watch, to).await?)
+                    let (response, lists) = self.replay(replay, watch, to, takes_pieces).await?;
+                    (Vec::from_iter(response), lists)
                 }
             };
-            if !responses.is_empty() {
-                let events = responses.iter().map(|it| it.events().len() as u64);
-                service.metrics.server.events.inc_by(events.sum());
-                let Some(scope) = self.scope.get().filter(|it| it.keyspace().is_some()) else {
-                    return Ok(responses);
-                };
-                self.confine(service.reader()?)?;
-                return scope.outbound(responses);
+            if responses.is_empty() {
+                continue;
             }
+            let scope = self.scope.get().filter(|it| it.keyspace().is_some());
+            if scope.is_some() {
+                self.confine(service.reader()?)?;
+            }
+            if !lists.lists.is_empty() {
+                return Ok((responses, lists));
+            }
+            let events = responses.iter().map(|it| it.events().len() as u64);
+            service.metrics.server.events.inc_by(events.sum());
+            return match scope {
+                Some(scope) => Ok((scope.outbound(responses)?, lists)),
+                None => Ok((responses, lists)),
+            };
         }
     }
 
@@ -213,34 +233,44 @@ impl WatchStream {
         replay: Replay,
         watch: Watch,
         to: Revision,
-    ) -> Result<Option<WatchResponse>, Status> {
+        takes_pieces: bool,
+    ) -> Result<(Option<WatchResponse>, Lists), Status> {
         let (service, id, fragment) = (&self.client.service, watch.id, watch.fragment);
-        let Some((read, _reserved)) = self.read_history(&watch, (replay.from, to)).await? else {
+        let mut lists = Lists::default();
+        let read = self.read_history(&watch, (replay.from, to), takes_pieces);
+        let Some((read, reserved)) = read.await? else {
             service.clock.timer(STATE_INTERVAL).await;
-            return Ok(None);
+            return Ok((None, lists));
         };
-        let mut hub = service.hub.lock();
-        match read {
-            Ok((events, through)) => {
-                let has_events = !events.is_empty();
-                let is_wanted = hub.replayed(self.number, replay, through, has_events);
-                let news = WatchPayload::Events {
-                    events: events.into(),
-                    fragment,
-                };
-                Ok((is_wanted && has_events).then_some(WatchResponse {
-                    id,
-                    revision: to,
-                    news,
-                }))
+        let (events, through) = match read {
+            Ok(Replayed::Events(events, through)) => (events, through),
+            Ok(Replayed::Large(large)) => {
+                service.metrics.server.events.inc_by(large.count as u64);
+                let scope = self.scope.get().cloned().unwrap_or_default();
+                let source = Source::Events(large.events, watch);
+                lists
+                    .lists
+                    .push(List::new(source, scope, service.config.whole_bytes_max));
+                lists.held = Some(reserved);
+                let (kv, prev_kv) = (PLACEHOLDER, None);
+                (
+                    vec![SharedEvent::new(Event { kv, prev_kv })],
+                    large.revision,
+                )
             }
             Err(kv::Error::Compacted { compacted }) => {
-                hub.remove(replay.watcher);
+                service.hub.lock().remove(replay.watcher);
                 let (revision, news) = (Revision(0), WatchPayload::Compacted(compacted));
-                Ok(Some(WatchResponse { id, revision, news }))
+                return Ok((Some(WatchResponse { id, revision, news }), lists));
             }
-            Err(error) => Err(error.into()),
-        }
+            Err(error) => return Err(error.into()),
+        };
+        let has_events = !events.is_empty();
+        let is_wanted = (service.hub.lock()).replayed(self.number, replay, through, has_events);
+        let (revision, events) = (to, events.into());
+        let news = WatchPayload::Events { events, fragment };
+        let response = WatchResponse { id, revision, news };
+        Ok(((is_wanted && has_events).then_some(response), lists))
     }
 
     /// Reserves memory, then reads the next events. Returns `None` while there is no state.
@@ -248,23 +278,22 @@ impl WatchStream {
         &self,
         watch: &Watch,
         mut revisions: (Revision, Revision),
-    ) -> Result<Option<(History, Held)>, Status> {
-        let unsent = &self.client.unsent;
-        let usual = if watch.fragment {
-            FRAGMENTED_BYTES_MAX
-        } else {
-            MERGED_BYTES_MAX
-        };
-        let mut bytes_max = if unsent.has_room(COPIES * usual) {
-            usual
-        } else {
-            MERGED_BYTES_MIN
+        takes_pieces: bool,
+    ) -> Result<Option<(Result<Replayed, kv::Error>, Held)>, Status> {
+        let (service, unsent) = (&self.client.service, &self.client.unsent);
+        let whole_bytes_max = service.config.whole_bytes_max;
+        let usual = whole_bytes_max.min(match watch.fragment {
+            true => FRAGMENTED_BYTES_MAX,
+            false => MERGED_BYTES_MAX,
+        });
+        let mut bytes_max = match unsent.has_room(COPIES * usual) {
+            true => usual,
+            false => MERGED_BYTES_MIN.min(usual),
         };
         loop {
-            let Some(reserved) = unsent.wait(COPIES * bytes_max).await else {
-                continue;
-            };
-            let (Some(reader), watch) = (self.client.service.handle.reader(), watch.clone()) else {
+            let reserved = unsent.wait(COPIES * bytes_max).await;
+            let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
+            let (Some(reader), watch) = (service.handle.reader(), watch.clone()) else {
                 return Ok(None);
             };
             let reader = self.confine(reader)?;
@@ -275,13 +304,16 @@ impl WatchStream {
                 ))
             };
             match self.client.offload(read).await? {
-                (Ok(Replayed::NeedsBytes(bytes)), _) => {
-                    (bytes_max, revisions.1) = (bytes, revisions.0)
+                (Ok(Replayed::Large(large)), reserved) => {
+                    drop(reserved);
+                    if takes_pieces && large.bytes > whole_bytes_max {
+                        let reserved = unsent.wait(PIECE_BYTES).await;
+                        let reserved = reserved.ok_or(errors::WATCH_WITHOUT_MEMORY)?;
+                        return Ok(Some((Ok(Replayed::Large(large)), reserved)));
+                    }
+                    (bytes_max, revisions.1) = (large.bytes, large.revision);
                 }
-                (Ok(Replayed::Events(events, through)), it) => {
-                    return Ok(Some((Ok((events, through)), it)));
-                }
-                (Err(error), it) => return Ok(Some((Err(error), it))),
+                read => return Ok(Some(read)),
             }
         }
     }

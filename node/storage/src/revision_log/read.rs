@@ -58,6 +58,11 @@ impl LogReader {
         self.shared.sizes()
     }
 
+    /// Returns the number of rows that the log tracks in memory, including deleted ones.
+    pub fn row_count(&self) -> u64 {
+        self.shared.rows.lock().len() as u64
+    }
+
     /// Returns a handle that creates snapshots of this log from any thread.
     pub fn snapshotter(&self) -> Snapshotter {
         Snapshotter::new(Arc::clone(&self.shared))

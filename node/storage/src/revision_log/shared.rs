@@ -102,16 +102,16 @@ pub(super) struct Row {
 
 pub(super) type Rows = BTreeMap<RowName, Row>;
 
-/// Kind, the first bytes of the key as a number, and the rest. Most rows are those of leases: these
-/// are compared without following a pointer, and IDs that were granted together are neighbours.
+/// The kind, whether the key has eight bytes or more, those as a number, and the rest. Most rows
+/// are those of leases, which are compared without following a pointer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RowName(MetaKind, Option<u64>, Box<[u8]>);
+pub(super) struct RowName(MetaKind, bool, u64, Box<[u8]>);
 
 impl RowName {
     pub fn new(kind: MetaKind, key: &[u8]) -> Self {
         match key.split_first_chunk() {
-            Some((first, rest)) => Self(kind, Some(u64::from_le_bytes(*first)), rest.into()),
-            None => Self(kind, None, key.into()),
+            Some((first, rest)) => Self(kind, true, u64::from_le_bytes(*first), rest.into()),
+            None => Self(kind, false, 0, key.into()),
         }
     }
 }

@@ -293,6 +293,7 @@ const CONDITIONS: &[(&str, &str, &str, bool, &str)] = &[
     ("StorageReady", "False", "VolumeDeleting", true, "VolumeDeleting"),
     ("StorageReady", "False", "StaleVolume", true, "StaleVolume"),
     ("StorageReady", "False", "NoSpace", true, "NoSpace"),
+    ("StorageReady", "False", "DiskStalled", true, "DiskStalled"),
     ("StorageReady", "False", "ResizeFailed", true, "ResizeFailed"),
     ("StorageReady", "False", "NotExpandable", true, "ResizeFailed"),
     ("StorageReady", "False", "ShrinkRefused", true, "ResizeFailed"),

@@ -137,6 +137,8 @@ pub struct World {
     pub deaf: BTreeMap<Slot, Option<String>>,
     /// Slots whose member refuses writes for want of room.
     pub short: BTreeMap<Slot, Shortage>,
+    /// The slot whose disk does not complete writes.
+    pub stalled_disk: Option<Slot>,
     /// Steps of these names are refused, and what had failed when they were last planned.
     pub refused: BTreeSet<String>,
     pub failed: Vec<Failed>,
@@ -186,6 +188,7 @@ impl World {
             parted: false,
             deaf: BTreeMap::new(),
             short: BTreeMap::new(),
+            stalled_disk: None,
             refused: BTreeSet::new(),
             failed: Vec::new(),
             objects_due: Vec::new(),
@@ -530,6 +533,7 @@ impl World {
             settings: life.map(|life| life.settings.clone()).unwrap_or_default(),
             certificates: BTreeMap::new(),
             shortage: self.short.get(&slot).copied(),
+            is_disk_stalled: self.stalled_disk == Some(slot),
             backup: None,
             restore: self.restore_view(slot).filter(|_| volume.joined.is_none()),
         })

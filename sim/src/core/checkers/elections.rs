@@ -106,7 +106,9 @@ impl Checks {
             | Message::Committed { .. }
             | Message::Heartbeat { .. }
             | Message::HeartbeatResponse { .. }
+            | Message::Received { .. }
             | Message::ReadIndex { .. }
+            | Message::UnsyncedReadIndex { .. }
             | Message::ReadIndexResponse { .. }
             | Message::TimeoutNow => return Ok(()),
         };

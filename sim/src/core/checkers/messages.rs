@@ -14,8 +14,11 @@ impl Checks {
         self.resent(envelope)?;
         let on_disk = durable.hard_state;
         let missing = match &envelope.message {
-            // Pre-votes promise nothing.
-            Message::PreVote { .. } | Message::PreVoteResponse { .. } => None,
+            // These promise nothing.
+            Message::PreVote { .. }
+            | Message::PreVoteResponse { .. }
+            | Message::Received { .. }
+            | Message::UnsyncedReadIndex { .. } => None,
             Message::Vote { .. } => vote_missing(on_disk, envelope, envelope.from),
             Message::VoteResponse { granted: true } => vote_missing(on_disk, envelope, envelope.to),
             Message::Append { .. }

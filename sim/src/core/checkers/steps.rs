@@ -40,14 +40,24 @@ impl Checks {
                     link.repeated = None;
                 }
             }
+            Message::Received { .. } => {
+                self.links.entry((to, term, from)).or_default().repeated = None
+            }
             _ => {}
         }
         let unmoved = (term < before.term).then(|| running.node.status().peers);
-        let asks_for_read = matches!(envelope.message, Message::ReadIndex { .. });
+        let witness = match envelope.message {
+            Message::ReadIndex { .. } => Some(from),
+            Message::UnsyncedReadIndex { .. } => Some(to),
+            _ => None,
+        };
         running.node.step(envelope, &mut running.out);
-        if asks_for_read {
-            confirmed_by_the_two(from, to, running)?;
+        if let Some(witness) = witness {
+            confirmed_by_the_two(witness, to, running)?;
         }
+        running
+            .node
+            .set_receipts(running.sends_receipts, &mut running.out);
         let is_unmoved = unmoved.is_none_or(|peers| peers == running.node.status().peers);
         ensure(is_unmoved, "old-term-inert", || {
             format!(

@@ -220,6 +220,7 @@ pub fn core_config(new: &genesis::NewMember) -> CoreConfig {
         slow_apply_ms: 100,
         catchup_entries: 100,
         catchup_bytes_max: 1 << 20,
+        limits: crate::Limits::default(),
         max_learners: 1,
         strict_reconfig_check: true,
         comparison: crate::config::Comparing::default(),

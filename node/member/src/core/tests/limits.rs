@@ -2,7 +2,6 @@
 
 use super::fixture::{TestCore, entry, put};
 use crate::config::{URL_BYTES_MAX, URLS_MAX};
-use crate::core::backlog::BACKLOG_BYTES_MAX;
 use crate::core::input::{AdminCall, AdminReply, Input};
 use crate::peer::{CallRefusal, ForwardRefusal, MemberChange, MemberRequest, PeerMessage};
 use crate::reply::Reply;
@@ -122,7 +121,7 @@ fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
     // One allocation stands for many: only its size is counted.
     let large = put(1, 2, &vec![7; 1 << 20]);
     let mut taken = 0;
-    while taken <= 2 * BACKLOG_BYTES_MAX {
+    while taken <= 2 * crate::Limits::default().log_bytes {
         let sent = append(
             &mut lone,
             leader,
@@ -137,7 +136,7 @@ fn f12_a_follower_that_cannot_apply_takes_no_more_than_it_has_room_for() {
         taken += large.len();
     }
     assert!(
-        taken <= BACKLOG_BYTES_MAX + large.len(),
+        taken <= crate::Limits::default().log_bytes + large.len(),
         "{taken} bytes wait"
     );
     assert!(lone.core.counts.dropped > 0);
@@ -176,7 +175,7 @@ fn an_entry_that_cannot_be_read_stops_the_member_alike_every_time_and_changes_no
             assert!(fatal.contains("install the version"), "{fatal}");
             let after = (lone.core.applied(), lone.core.store().digest());
             assert_eq!(after, before);
-            lone.core.to_apply = Default::default();
+            while lone.core.to_apply.pop().is_some() {}
         }
     }
 }

@@ -146,10 +146,14 @@ fn f12_a_pause_of_the_process_is_not_held_against_its_disk() {
     clock.advance(Duration::from_secs(3600));
     driver.turn(&mut Vec::new()).unwrap();
     // A disk that does not answer while the process runs hangs.
-    let ended = (0..100).find_map(|_| {
-        clock.advance(TICK);
-        driver.turn(&mut Vec::new()).err()
-    });
+    let mut run = |ticks| {
+        (0..ticks).find_map(|_| {
+            clock.advance(TICK);
+            driver.turn(&mut Vec::new()).err()
+        })
+    };
+    assert!(run(590).is_none(), "it waits for a minute");
+    let ended = run(20);
     let Some(Ended::Failed(why)) = ended else {
         panic!("the disk hangs, but the member keeps running: {ended:?}");
     };
@@ -169,7 +173,7 @@ fn f12_a_member_whose_log_finds_no_room_waits_for_it_and_does_not_end() {
         driver.disk.lacks_room()
     })
     .unwrap();
-    for _ in 0..200 {
+    for _ in 0..700 {
         clock.advance(TICK);
         driver.turn(&mut Vec::new()).expect("it does not hang");
     }

@@ -223,6 +223,7 @@ pub fn running<T>(
         time: Mutex::default(),
         backup_reports: Mutex::default(),
         is_watched: false.into(),
+        ticks: AtomicU64::new(0),
         feature_level: 1.into(),
         next_request: AtomicU64::new(1),
         request_bytes_max: 1 << 20,
@@ -239,7 +240,13 @@ pub fn running<T>(
         seen.introduce(other, life, true).unwrap();
     }
     let seen = Arc::new(Mutex::new(seen));
-    let sink = PeerSink::new(Arc::clone(&shared), Arc::clone(&metrics), seen, disk.door());
+    let sink = PeerSink::new(
+        Arc::clone(&shared),
+        Arc::clone(&metrics),
+        seen,
+        disk.door(),
+        usize::MAX,
+    );
     let port = PeerPort {
         listeners,
         dialer: Dialer::real(None),

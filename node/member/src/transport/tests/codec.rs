@@ -89,6 +89,8 @@ fn every_raft_message() -> Vec<Message> {
             floor: None,
         },
         Message::TimeoutNow,
+        Message::Received { outcome: conflict },
+        Message::UnsyncedReadIndex { read: ReadId(3) },
     ]
 }
 

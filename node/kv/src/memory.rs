@@ -1,0 +1,79 @@
+//! Estimates the memory that the state takes, and how much a command may add to it.
+//!
+//! The sizes were measured with the allocator that ships. `docs/sizing.md` has the method.
+
+use super::command::Op;
+use super::keyspace::{KeyspaceOp, MoveStep};
+use super::leases::LeaseOp;
+use super::reader::Reader;
+use super::types::{LeaseId, Put, Txn, TxnOp};
+
+/// A key in the index, besides its own bytes and its versions.
+pub(super) const KEY_BYTES: u64 = 8;
+/// A version, in the index and in the journal. Every live key also counts the version that will
+/// delete it, so that deleting keys never needs more memory than the estimate.
+pub(super) const VERSION_BYTES: u64 = 120;
+/// A lease and its timer.
+pub(super) const LEASE_BYTES: u64 = 224;
+/// The attachment of a key to a lease, besides a copy of the key.
+pub(super) const ATTACHED_BYTES: u64 = 128;
+/// A row, such as that of a lease. The revision log tracks it until its records are rewritten.
+const ROW_BYTES: u64 = 112;
+
+/// The estimated memory of the key index and the leases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StateMemory {
+    /// The total.
+    pub bytes: u64,
+    /// The part for keys that were deleted at the compacted revision. Only a compaction at a later
+    /// revision frees it.
+    pub spared_bytes: u64,
+}
+
+impl Reader {
+    /// Returns the estimated memory of the state, in constant time.
+    pub fn memory(&self) -> StateMemory {
+        let rows = self.shared.log.row_count();
+        let state = self.shared.state.read();
+        StateMemory {
+            bytes: state.index.memory_bytes() + state.leases.memory_bytes() + rows * ROW_BYTES,
+            spared_bytes: state.spared_memory_bytes,
+        }
+    }
+}
+
+/// Returns the most that `op` adds to [`StateMemory::bytes`].
+pub fn growth(op: &Op) -> u64 {
+    match op {
+        Op::Put(put) => put_growth(put),
+        Op::Txn(txn) => txn_growth(txn),
+        Op::Lease(LeaseOp::Grant { .. }) => LEASE_BYTES + ROW_BYTES,
+        Op::Keyspace(KeyspaceOp::Move { step, .. }) => match &**step {
+            MoveStep::Import { page, .. } => {
+                let entries = page.entries.iter();
+                entries.map(|it| key_growth(&it.key, it.lease)).sum()
+            }
+            _ => 0,
+        },
+        _ => 0,
+    }
+}
+
+fn key_growth(key: &[u8], lease: LeaseId) -> u64 {
+    let attached = u64::from(lease != LeaseId(0)) * (ATTACHED_BYTES + key.len() as u64);
+    KEY_BYTES + key.len() as u64 + 2 * VERSION_BYTES + attached
+}
+
+fn put_growth(put: &Put) -> u64 {
+    key_growth(&put.key, put.lease)
+}
+
+fn txn_growth(txn: &Txn) -> u64 {
+    let of_op = |op: &TxnOp| match op {
+        TxnOp::Put(put) => put_growth(put),
+        TxnOp::Txn(nested) => txn_growth(nested),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) | TxnOp::Empty => 0,
+    };
+    let branch = |ops: &[TxnOp]| ops.iter().map(of_op).sum::<u64>();
+    branch(&txn.success).max(branch(&txn.failure))
+}

@@ -1,0 +1,218 @@
+//! Measures how long this member's disk keeps writes waiting, and decides what follows from that.
+//!
+//! The other members make writes durable, so a member with a stalled disk keeps serving from
+//! memory. It gives up one duty at a time: first leadership, then its clients, and finally its
+//! process. `docs/design/slow-disks.md` gives the reasons.
+
+use quorate_raft::{LogIndex, Persist, PersistId};
+use std::collections::VecDeque;
+
+/// The memory of an entry that waits for the disk, besides its payload.
+const ENTRY_BYTES: usize = 256;
+/// A follower sends receipts when a write has waited this long.
+const LATE_MS: u64 = 20;
+/// A disk is slow if it takes at least this long, and this many times as long as its peers' disks.
+const SLOW_MS: u64 = 100;
+const SLOW_FACTOR: u64 = 10;
+/// How long the duration of a completed write describes the disk.
+const RECENT_MS: u64 = 2000;
+/// The revision log gathers records before it writes, and then writes many megabytes at once.
+const HISTORY_GRACE_MS: u64 = 3000;
+/// These two are numbers of election timeouts.
+const STALLED_ELECTIONS: u64 = 2;
+const SLOW_LEADER_ELECTIONS: u64 = 10;
+
+/// The writes that wait for this member's disk.
+#[derive(Default)]
+pub struct Waits {
+    /// The writes to the WAL that are not durable, each with its start time and its memory.
+    unsynced: VecDeque<(PersistId, u64, usize)>,
+    unsynced_bytes: usize,
+    /// When the last write to the WAL completed, and how long it had waited.
+    completed: (u64, u64),
+    /// How far the revision log is durable, and since when it has had more to write.
+    history: (LogIndex, u64),
+}
+
+impl Waits {
+    pub fn begin(&mut self, writes: &[Persist], now_ms: u64) {
+        for write in writes {
+            let entries = write.entries.iter();
+            let bytes = entries
+                .map(|entry| ENTRY_BYTES + entry.payload_bytes())
+                .sum();
+            self.unsynced.push_back((write.id, now_ms, bytes));
+            self.unsynced_bytes += bytes;
+        }
+    }
+
+    pub fn complete(&mut self, up_to: PersistId, now_ms: u64) {
+        self.completed = (now_ms, self.wal_ms(now_ms));
+        while let Some((_, _, bytes)) = self.unsynced.pop_front_if(|(id, ..)| *id <= up_to) {
+            self.unsynced_bytes -= bytes;
+        }
+    }
+
+    pub fn observe_history(&mut self, synced: LogIndex, has_work: bool, now_ms: u64) {
+        if !has_work || synced != self.history.0 {
+            self.history = (synced, now_ms);
+        }
+    }
+
+    pub fn unsynced_bytes(&self) -> usize {
+        self.unsynced_bytes
+    }
+
+    /// Returns whether a follower asks for more entries although the earlier ones are not durable.
+    pub fn wants_receipts(&self, buffer_bytes: usize, now_ms: u64) -> bool {
+        self.wal_ms(now_ms) >= LATE_MS && self.unsynced_bytes < buffer_bytes
+    }
+
+    /// Returns how long the oldest write to either log has been waiting.
+    pub fn current_ms(&self, now_ms: u64) -> u64 {
+        let history_ms = now_ms.saturating_sub(self.history.1 + HISTORY_GRACE_MS);
+        self.wal_ms(now_ms).max(history_ms)
+    }
+
+    /// Like [`Waits::current_ms`], but it does not fall between the writes of a slow disk.
+    pub fn recent_ms(&self, now_ms: u64) -> u64 {
+        let (at_ms, waited_ms) = self.completed;
+        let last_ms = if now_ms < at_ms + RECENT_MS {
+            waited_ms
+        } else {
+            0
+        };
+        self.current_ms(now_ms).max(last_ms)
+    }
+
+    fn wal_ms(&self, now_ms: u64) -> u64 {
+        self.unsynced
+            .front()
+            .map_or(0, |(_, since_ms, _)| now_ms - since_ms)
+    }
+}
+
+pub fn is_stalled(wait_ms: u64, election_ms: u64) -> bool {
+    wait_ms >= STALLED_ELECTIONS * election_ms
+}
+
+/// The state of the disks at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Observation {
+    pub wait_ms: u64,
+    /// How long the disk has completed nothing, although it has free space.
+    pub hung_ms: u64,
+    /// How full the fuller of the two logs' buffers is.
+    pub percent_full: usize,
+    /// The longest wait in the fastest quorum of other voters, if those can form one.
+    pub others_wait_ms: Option<u64>,
+}
+
+/// The consequences of an [`Observation`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    pub hands_over: bool,
+    pub sheds_clients: bool,
+    pub exits: bool,
+}
+
+#[derive(Default)]
+pub struct Policy {
+    slow_since_ms: Option<u64>,
+    sheds_clients: bool,
+}
+
+impl Policy {
+    pub fn decide(
+        &mut self,
+        seen: Observation,
+        election_ms: u64,
+        timeout_ms: u64,
+        now_ms: u64,
+    ) -> Decision {
+        // If every disk is slow, no other member would serve better.
+        let others_ms = seen
+            .others_wait_ms
+            .filter(|ms| !is_stalled(*ms, election_ms));
+        let is_slow = others_ms.is_some_and(|ms| seen.wait_ms >= SLOW_MS.max(SLOW_FACTOR * ms));
+        self.slow_since_ms = is_slow.then(|| self.slow_since_ms.unwrap_or(now_ms));
+        let slow_ms = self.slow_since_ms.map_or(0, |since_ms| now_ms - since_ms);
+        let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
+        self.sheds_clients = others_ms.is_some()
+            && is_stalled(seen.wait_ms, election_ms)
+            && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
+        let is_due = seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
+        Decision {
+            hands_over: is_slow && is_due || self.sheds_clients,
+            sheds_clients: self.sheds_clients,
+            exits: has_hung(1),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the second at which each decision is first made, during a stall of 100 seconds.
+    fn seconds(percent_per_s: usize, others: impl Fn(u64) -> Option<u64>) -> [Option<u64>; 3] {
+        let (mut policy, mut first) = (Policy::default(), [None; 3]);
+        for second in 1..=100 {
+            let seen = Observation {
+                wait_ms: 1000 * second,
+                hung_ms: 1000 * second,
+                percent_full: percent_per_s * second as usize,
+                others_wait_ms: others(1000 * second),
+            };
+            let made = policy.decide(seen, 1000, 60_000, 1000 * second);
+            for (first, is_made) in
+                first
+                    .iter_mut()
+                    .zip([made.hands_over, made.sheds_clients, made.exits])
+            {
+                *first = first.or(is_made.then_some(second));
+            }
+        }
+        first
+    }
+
+    #[test]
+    fn a_stalled_member_hands_over_then_sheds_its_clients_and_then_exits() {
+        assert_eq!(seconds(0, |_| Some(2)), [11, 30, 60].map(Some));
+        assert_eq!(seconds(10, |_| Some(2)), [5, 8, 60].map(Some));
+    }
+
+    #[test]
+    fn a_member_keeps_its_duties_unless_the_others_are_a_healthy_quorum() {
+        assert_eq!(seconds(10, |_| None), [None, None, Some(60)]);
+        assert_eq!(seconds(10, Some), [None, None, Some(60)]);
+    }
+
+    #[test]
+    fn a_disk_stays_slow_between_its_writes_and_then_recovers() {
+        let (mut waits, id) = (Waits::default(), PersistId(1));
+        waits.begin(
+            &[Persist {
+                id,
+                hard_state: None,
+                entries: Vec::new(),
+            }],
+            0,
+        );
+        assert_eq!(
+            [19, 20].map(|ms| waits.wants_receipts(1, ms)),
+            [false, true]
+        );
+        waits.complete(id, 200);
+        assert_eq!(
+            [200, 2199, 2200].map(|ms| waits.recent_ms(ms)),
+            [200, 200, 0]
+        );
+        waits.observe_history(LogIndex(0), true, 5000);
+        assert_eq!(
+            waits.current_ms(5000),
+            2000,
+            "the revision log has made no progress"
+        );
+    }
+}

@@ -1,0 +1,175 @@
+//! Exchanges the state of the disk and the memory limit with the peers, and acts on both.
+
+use crate::core::Core;
+use crate::core::disk_health::{Observation, Policy, Waits, is_stalled};
+use crate::peer::{PeerMessage, ResourceReport};
+use crate::types::Resources;
+use quorate_raft::{MemberId, mark};
+use std::collections::BTreeMap;
+
+/// These two are numbers of election timeouts.
+const REPORT_ELECTIONS: u64 = 3;
+const HAND_OVER_ELECTIONS: u64 = 2;
+
+#[derive(Default)]
+pub struct ResourceWatch {
+    pub waits: Waits,
+    policy: Policy,
+    /// The last report of each member, including this one, and when it arrived.
+    reports: BTreeMap<u64, (u64, ResourceReport)>,
+    /// When the disk last lacked space. Waiting for space is not a fault of the disk.
+    lacked_space_ms: u64,
+    /// No leadership transfer starts before this time.
+    hand_over_ms: u64,
+    pub published: Resources,
+}
+
+impl Core {
+    pub(super) fn hear_resources(&mut self, from: u64, report: ResourceReport) {
+        self.resources
+            .reports
+            .insert(from, (self.time.ms(), report));
+    }
+
+    pub(super) fn share_resources(&mut self) {
+        if let Some(&(_, report)) = self.resources.reports.get(&self.id()) {
+            for peer in Vec::from_iter(self.connected.keys().copied()) {
+                self.send_if_understood(peer, PeerMessage::Resources { report });
+            }
+        }
+    }
+
+    /// Lets a follower with a late disk keep receiving entries, while it has memory for them.
+    pub(super) fn update_receipts(&mut self) {
+        let (waits, buffer_bytes) = (&self.resources.waits, self.config.limits.log_bytes);
+        let is_on = waits.wants_receipts(buffer_bytes, self.time.ms())
+            && self
+                .raft
+                .leader()
+                .is_some_and(|it| self.speaks_protocol_6(it.0));
+        self.raft.set_receipts(is_on, &mut self.out);
+    }
+
+    /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
+    pub fn watch_resources(&mut self, is_short: bool, lacks_space: bool) -> Option<u64> {
+        let (now_ms, limits) = (self.time.ms(), self.config.limits);
+        let (synced, writable) = (self.store.log().synced().index, self.writable_index());
+        let watch = &mut self.resources;
+        // A revision log without space waits too, but the member stays useful until memory is full.
+        let has_work = synced < writable && !self.exchanging && !is_short;
+        watch.waits.observe_history(synced, has_work, now_ms);
+        if lacks_space {
+            watch.lacked_space_ms = now_ms;
+        }
+        let hung_ms = watch
+            .waits
+            .current_ms(now_ms)
+            .min(now_ms - watch.lacked_space_ms);
+        let buffered = watch
+            .waits
+            .unsynced_bytes()
+            .max(self.store.log().tail_bytes() as usize);
+        let report = ResourceReport {
+            disk_wait_ms: watch.waits.recent_ms(now_ms),
+            is_disk_short: is_short,
+            memory_bytes: limits.memory_bytes,
+            state_bytes: limits.state_bytes,
+        };
+        self.hear_resources(self.id(), report);
+        let seen = Observation {
+            wait_ms: report.disk_wait_ms,
+            hung_ms,
+            percent_full: 100 * buffered / limits.log_bytes,
+            others_wait_ms: self.others_wait_ms(),
+        };
+        let (election_ms, timeout_ms) = (self.config.election_ms, limits.disk_timeout_ms);
+        let decision = self
+            .resources
+            .policy
+            .decide(seen, election_ms, timeout_ms, now_ms);
+        if self.leads() && (decision.hands_over || is_short) {
+            self.hand_over_for_disk(report);
+        }
+        self.publish_resources(decision.sheds_clients);
+        decision.exits.then_some(hung_ms)
+    }
+
+    fn hand_over_for_disk(&mut self, own: ResourceReport) {
+        let now_ms = self.time.ms();
+        let is_fit = |id: MemberId| self.has_fit_disk(id.0);
+        if now_ms >= self.resources.hand_over_ms && self.best_successor().is_some_and(is_fit) {
+            mark!("driver: hands over for its disk");
+            tracing::error!(
+                wait_ms = own.disk_wait_ms,
+                is_short = own.is_disk_short,
+                "this leader's disk is slow, stalled or nearly full; transferring leadership"
+            );
+            self.resources.hand_over_ms = now_ms + HAND_OVER_ELECTIONS * self.config.election_ms;
+            self.hand_over();
+        }
+    }
+
+    /// Returns a current report. A connected member of an older version counts as healthy.
+    fn report_of(&self, id: u64) -> Option<ResourceReport> {
+        let is_connected = self.connected.contains_key(&id);
+        if is_connected && !self.speaks_protocol_6(id) {
+            return Some(ResourceReport::default());
+        }
+        let (at_ms, report) = *self.resources.reports.get(&id)?;
+        let is_current = self.time.ms() < at_ms + REPORT_ELECTIONS * self.config.election_ms;
+        (is_current && (is_connected || id == self.id())).then_some(report)
+    }
+
+    pub(super) fn has_stalled_disk(&self, id: u64) -> bool {
+        self.report_of(id)
+            .is_some_and(|it| is_stalled(it.disk_wait_ms, self.config.election_ms))
+    }
+
+    /// Returns whether a member's disk is known to be good enough for a leader.
+    pub(super) fn has_fit_disk(&self, id: u64) -> bool {
+        self.report_of(id).is_some_and(|it| !it.is_disk_short) && !self.has_stalled_disk(id)
+    }
+
+    fn others_wait_ms(&self) -> Option<u64> {
+        let voters = &self.raft.membership().voters;
+        let others = voters.iter().filter(|id| id.0 != self.id());
+        let mut waits =
+            Vec::from_iter(others.filter_map(|id| Some(self.report_of(id.0)?.disk_wait_ms)));
+        waits.sort_unstable();
+        waits.get(voters.len() / 2).copied()
+    }
+
+    fn publish_resources(&mut self, sheds_clients: bool) {
+        let (us, members) = (self.id(), &self.members);
+        let is_member = |id: u64| id == us || members.iter().any(|member| member.id == id);
+        self.resources.reports.retain(|id, _| is_member(*id));
+        let reports = &self.resources.reports;
+        // A member that is down keeps its limit, because the state must fit when it returns.
+        let smallest = reports
+            .iter()
+            .min_by_key(|(id, (_, it))| (it.state_bytes, **id != us));
+        let now = Resources {
+            smallest: smallest.map(|(id, (_, report))| (*id, *report)),
+            stalled: reports
+                .keys()
+                .copied()
+                .filter(|id| self.has_stalled_disk(*id))
+                .collect(),
+            sheds_clients,
+        };
+        let before = std::mem::replace(&mut self.resources.published, now);
+        let is_stalled = self.resources.published.stalled.contains(&us);
+        match (before.stalled.contains(&us), is_stalled) {
+            (false, true) => {
+                tracing::warn!("this member's disk is stalled: writes to it do not complete")
+            }
+            (true, false) => tracing::info!("this member's disk has recovered"),
+            _ => {}
+        }
+        if sheds_clients && !before.sheds_clients {
+            tracing::error!(
+                "sending clients to the other members until this member's disk recovers"
+            );
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The budgets of a member, which all follow from its memory limit.
+//!
+//! Each buffer gets a fixed fraction of the limit, up to a size beyond which more would not help.
+//! The key index and the leases get the rest. `docs/limits.md` shows the resulting table.
+
+/// The code, the threads, and the buffers that have a fixed size.
+const FIXED_BYTES: u64 = 32 << 20;
+/// The memory of an idle connection, and that of a request besides its message.
+const CONNECTION_BYTES: usize = 20 << 10;
+const REQUEST_BYTES: usize = 4 << 10;
+
+/// The memory budgets of a member, and its patience with its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The memory that the process may use.
+    pub memory_bytes: u64,
+    /// The key index and the leases.
+    pub state_bytes: u64,
+    /// Each of three buffers: entries that are not synced, committed entries that are not applied,
+    /// and records of the revision log that are not synced.
+    pub log_bytes: usize,
+    /// Applied entries that are kept for followers that lag.
+    pub catchup_bytes: usize,
+    /// Messages from peers. The proposals that they have forwarded get half as much again.
+    pub peer_bytes: usize,
+    /// The size of a segment of the revision log. Sealing and rewriting one need memory.
+    pub segment_bytes: u64,
+    /// Requests that arrive in several pieces.
+    pub received_bytes: usize,
+    /// Requests that arrive in one piece.
+    pub small_request_bytes: usize,
+    /// The number of requests in flight.
+    pub requests: usize,
+    /// Responses that clients have not read yet.
+    pub unsent_bytes: usize,
+    /// Watchers, and the events that wait for them.
+    pub watching_bytes: usize,
+    /// The number of client connections.
+    pub connections: usize,
+    /// The member exits when its disk has not completed a write for this long. 0 means never.
+    pub disk_timeout_ms: u64,
+}
+
+impl Limits {
+    /// The smallest memory limit with which a member is useful.
+    pub const MEMORY_BYTES_MIN: u64 = 128 << 20;
+    /// The default of [`Limits::disk_timeout_ms`]. Cloud disks stall for up to a minute.
+    pub const DISK_TIMEOUT_MS: u64 = 60_000;
+
+    /// Divides a memory limit. A limit below the minimum is treated as the minimum.
+    pub fn of_memory(memory_bytes: u64) -> Self {
+        let memory_bytes = memory_bytes.max(Self::MEMORY_BYTES_MIN);
+        let mut state_bytes = memory_bytes - FIXED_BYTES;
+        let mut take = |sixty_fourths: u64, mib_max: u64, copies: u64| {
+            let bytes = (memory_bytes / 64 * sixty_fourths).min(mib_max << 20);
+            state_bytes -= copies * bytes;
+            bytes as usize
+        };
+        Self {
+            // Entries that are not applied are usually the same as those that are not synced.
+            log_bytes: take(3, 64, 2),
+            catchup_bytes: take(1, 64, 1),
+            peer_bytes: take(2, 128, 2),
+            received_bytes: take(3, 256, 1),
+            small_request_bytes: take(1, 128, 1),
+            requests: take(2, 128, 1) / REQUEST_BYTES,
+            unsent_bytes: take(3, 256, 1),
+            watching_bytes: take(3, 512, 1),
+            connections: take(4, 400, 1) / CONNECTION_BYTES,
+            segment_bytes: (memory_bytes / 16).min(64 << 20),
+            disk_timeout_ms: Self::DISK_TIMEOUT_MS,
+            memory_bytes,
+            state_bytes,
+        }
+    }
+}
+
+impl Default for Limits {
+    /// Returns the limits of a member with unlimited memory.
+    fn default() -> Self {
+        Self::of_memory(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_gets_the_memory_that_the_buffers_leave() {
+        let state_mib = |mib: u64| Limits::of_memory(mib << 20).state_bytes >> 20;
+        assert_eq!(
+            [1, 128, 256, 1024, 2048, 16_384].map(state_mib),
+            [42, 42, 116, 560, 1216, 14_224]
+        );
+    }
+}

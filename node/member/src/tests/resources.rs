@@ -1,0 +1,135 @@
+//! Tests members whose disks stall, and members with different memory limits.
+
+use super::cluster::TestCluster;
+use crate::{Limits, Role};
+
+fn with_limits(limits: Limits) -> TestCluster {
+    let mut cluster = TestCluster::of_static(3);
+    (0..3).for_each(|slot| cluster.limit(slot, limits));
+    (0..3).for_each(|slot| drop(cluster.put(slot, "before", "x")));
+    cluster
+}
+
+/// Closes the gate of every file whose path contains `part`, and writes until that is noticed.
+fn stall(cluster: &TestCluster, slot: usize, part: &'static str) {
+    cluster.gate(slot).close(part);
+    cluster.put(slot, "during", "x");
+    let (id, other) = (cluster.id(slot), cluster.handle((slot + 1) % 3));
+    cluster.wait_long_for("a peer to name the stalled member", || {
+        other.status().resources.stalled.contains(&id)
+    });
+}
+
+fn await_handover(cluster: &TestCluster, slot: usize) {
+    cluster.wait_long_for("the handover", || {
+        let status = cluster.handle(slot).status();
+        status.role == Role::Follower && ![0, status.member_id].contains(&status.leader)
+    });
+}
+
+#[test]
+fn f16_a_stalled_leader_hands_over_and_keeps_serving() {
+    let cluster = with_limits(Limits::default());
+    let stalled = cluster.await_leader();
+    stall(&cluster, stalled, "wal/");
+    await_handover(&cluster, stalled);
+    let durable = cluster.handle(stalled).status().durable;
+    // Each is one append, and there are more than the leader's window holds.
+    for number in 0..300 {
+        cluster.put(stalled, "during", &number.to_string());
+    }
+    assert_eq!(cluster.get(stalled, "during").as_deref(), Some("299"));
+    assert_eq!(cluster.handle(stalled).status().durable, durable);
+
+    let leader = cluster.handle(cluster.await_leader());
+    let can_stop = |slot| {
+        cluster
+            .block_on(leader.can_stop(cluster.id(slot)))
+            .unwrap()
+            .allowed
+    };
+    cluster.wait_for("only the stalled member to be allowed to stop", || {
+        (0..3).all(|slot| can_stop(slot) == (slot == stalled))
+    });
+    cluster.gate(stalled).open();
+    cluster.wait_long_for("the recovery", || (0..3).all(can_stop));
+}
+
+#[test]
+fn f16_a_leader_hands_over_if_only_its_revision_log_is_stalled() {
+    let cluster = with_limits(Limits::default());
+    let stalled = cluster.await_leader();
+    stall(&cluster, stalled, "history/");
+    await_handover(&cluster, stalled);
+    cluster.gate(stalled).open();
+}
+
+#[test]
+fn f16_a_stalled_follower_sheds_its_clients_and_takes_no_more_than_its_buffer() {
+    let log_bytes = 2 << 20;
+    let cluster = with_limits(Limits {
+        log_bytes,
+        ..Limits::default()
+    });
+    let leader = cluster.await_leader();
+    let stalled = (leader + 1) % 3;
+    stall(&cluster, stalled, "wal/");
+    let status = || cluster.handle(stalled).status();
+    assert!(!status().resources.sheds_clients);
+    let value = "v".repeat(log_bytes / 16);
+    for _ in 0..48 {
+        // The leader's buffers are small too.
+        cluster.wait_for("a put", || cluster.try_put(leader, "large", &value));
+    }
+    cluster.wait_for("clients to be sent away", || {
+        status().resources.sheds_clients
+    });
+    let unsynced = status().last - status().durable;
+    assert!(
+        unsynced <= 16 + 2 * 4 + 2,
+        "{unsynced} entries: a buffer and a window"
+    );
+    cluster.gate(stalled).open();
+    cluster.wait_long_for("clients to be accepted", || {
+        !status().resources.sheds_clients
+    });
+    assert_eq!(cluster.get(stalled, "large"), Some(value));
+}
+
+#[test]
+fn f12_a_member_whose_disk_hangs_exits_after_the_timeout_and_loses_nothing() {
+    let mut cluster = TestCluster::of_static(3);
+    let disk_timeout_ms = 5000;
+    cluster.limit(
+        0,
+        Limits {
+            disk_timeout_ms,
+            ..Limits::default()
+        },
+    );
+    cluster.put(0, "before", "x");
+    stall(&cluster, 0, "wal/");
+    let error = cluster.ended(0).to_string();
+    assert!(
+        error.contains("--disk-timeout") && error.contains("Replace the disk"),
+        "{error}"
+    );
+    cluster.gate(0).open();
+    cluster.start(0);
+    assert_eq!(cluster.get(0, "during").as_deref(), Some("x"));
+}
+
+#[test]
+fn every_member_knows_the_smallest_memory_limit_until_that_is_raised() {
+    let mut cluster = TestCluster::of_static(3);
+    let id = cluster.id(2);
+    for memory_bytes in [256 << 20, 512 << 20] {
+        cluster.limit(2, Limits::of_memory(memory_bytes));
+        cluster.wait_for("the limit to be known", || {
+            let smallest = |slot| cluster.handle(slot).status().resources.smallest;
+            (0..3).all(|slot| {
+                smallest(slot).is_some_and(|it| (it.0, it.1.memory_bytes) == (id, memory_bytes))
+            })
+        });
+    }
+}

@@ -1,0 +1,229 @@
+//! Sends a large response piece by piece, with the bytes that the whole response would have.
+//!
+//! The outline of the response is encoded as usual. Each placeholder in those bytes is then
+//! replaced by the items of its list, which are read as the client accepts them.
+
+use super::grpc::convert;
+use super::grpc::protobuf::{FRAME_HEADER_BYTES, header};
+use crate::service::{Client, List, Lists, Piece, Status};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use prost::encoding::{self, DecodeContext, WireType};
+use quorate_kv::{Event, PLACEHOLDER};
+use std::sync::Arc;
+
+/// Whole gRPC frames, or one frame with an outline.
+pub struct Answer {
+    pub frames: Bytes,
+    pub lists: Lists,
+}
+
+impl From<Bytes> for Answer {
+    fn from(frames: Bytes) -> Self {
+        let lists = Lists::default();
+        Self { frames, lists }
+    }
+}
+
+impl Answer {
+    pub fn is_outline(&self) -> bool {
+        !self.lists.lists.is_empty()
+    }
+}
+
+pub type Pieces = BoxStream<'static, Result<Bytes, Status>>;
+/// Encodes the items of a piece. The second argument is true for the first piece of a list.
+type Encoder = Arc<dyn Fn(Piece, bool) -> Result<Vec<u8>, Status> + Send + Sync>;
+
+enum Part {
+    Bytes(Bytes),
+    List(List, Encoder),
+}
+
+/// The messages that contain lists.
+#[derive(Clone, Copy)]
+pub enum Shape {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+    ResponseOp,
+    Watch,
+}
+
+enum Field {
+    List,
+    Message(Shape),
+    Other,
+}
+
+impl Shape {
+    const fn field(self, number: u32) -> Field {
+        match (self, number) {
+            (Self::Range | Self::Put, 2) | (Self::DeleteRange, 3) | (Self::Watch, 11) => {
+                Field::List
+            }
+            (Self::Txn, 3) => Field::Message(Self::ResponseOp),
+            (Self::ResponseOp, 1) => Field::Message(Self::Range),
+            (Self::ResponseOp, 2) => Field::Message(Self::Put),
+            (Self::ResponseOp, 3) => Field::Message(Self::DeleteRange),
+            (Self::ResponseOp, 4) => Field::Message(Self::Txn),
+            _ => Field::Other,
+        }
+    }
+}
+
+/// Returns the pieces of a gRPC frame. Its length comes first, so each list is read twice. Damage
+/// is therefore found before the first byte is sent.
+pub async fn protobuf(client: &Client, shape: Shape, answer: Answer) -> Result<Pieces, Status> {
+    let Answer {
+        frames,
+        lists: Lists { lists, held },
+    } = answer;
+    let measure = move || {
+        let message = frames.slice(FRAME_HEADER_BYTES..);
+        let (mut parts, len) = expand(shape, message, &mut lists.into_iter())?;
+        parts.insert(0, Part::Bytes(header(len)?.to_vec().into()));
+        Ok((parts, held))
+    };
+    let (parts, held) = client.offload(measure).await?;
+    Ok(send(client, parts, held))
+}
+
+/// Returns the parts of a message with its lists in place, and their total length.
+fn expand(
+    shape: Shape,
+    mut message: Bytes,
+    lists: &mut dyn Iterator<Item = List>,
+) -> Result<(Vec<Part>, usize), Status> {
+    const VALID: &str = "the outline is a message that this server has encoded";
+    let (mut parts, mut len) = (Vec::new(), 0);
+    while !message.is_empty() {
+        let mut field = message.clone();
+        let (number, wire_type) = encoding::decode_key(&mut message).expect(VALID);
+        let mut content = message.clone();
+        encoding::skip_field(wire_type, number, &mut message, DecodeContext::default())
+            .expect(VALID);
+        field.truncate(field.len() - message.len());
+        match shape.field(number) {
+            Field::Other => {
+                len += field.len();
+                parts.push(Part::Bytes(field));
+            }
+            Field::List => {
+                let list = lists.next().expect("each placeholder has a list");
+                let mut measured = list.clone();
+                while let Some(piece) = measured.next_piece()? {
+                    len += encode_items(number, piece).len();
+                }
+                parts.push(Part::List(
+                    list,
+                    Arc::new(move |piece, _| Ok(encode_items(number, piece))),
+                ));
+            }
+            Field::Message(inner) => {
+                content.truncate(content.len() - message.len());
+                encoding::decode_varint(&mut content).expect(VALID);
+                let (inner, inner_len) = expand(inner, content, lists)?;
+                let mut head = Vec::new();
+                encoding::encode_key(number, WireType::LengthDelimited, &mut head);
+                encoding::encode_varint(inner_len as u64, &mut head);
+                len += head.len() + inner_len;
+                parts.push(Part::Bytes(head.into()));
+                parts.extend(inner);
+            }
+        }
+    }
+    Ok((parts, len))
+}
+
+/// Encodes the items of a piece as a repeated field with this number.
+pub fn encode_items(number: u32, piece: Piece) -> Vec<u8> {
+    fn repeated(number: u32, items: &[impl prost::Message]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(encoding::message::encoded_len_repeated(number, items));
+        encoding::message::encode_repeated(number, items, &mut out);
+        out
+    }
+    match piece {
+        Piece::Pairs(all) => repeated(
+            number,
+            &Vec::from_iter(all.into_iter().map(convert::key_value)),
+        ),
+        Piece::Events(all) => {
+            repeated(number, &Vec::from_iter(all.into_iter().map(convert::event)))
+        }
+    }
+}
+
+/// Returns the pieces of a text that contains an outline in JSON. `array` converts the items of a
+/// piece to a JSON array, which other text without brackets may surround.
+pub fn json(
+    client: &Client,
+    mut outline: Bytes,
+    Lists { lists, held }: Lists,
+    array: impl Fn(Piece) -> Result<Bytes, Status> + Send + Sync + 'static,
+) -> Result<Pieces, Status> {
+    let encoder: Encoder = Arc::new(move |piece, is_first| {
+        let text = array(piece)?;
+        let start = text
+            .iter()
+            .position(|byte| *byte == b'[')
+            .expect("an array starts");
+        let end = text
+            .iter()
+            .rposition(|byte| *byte == b']')
+            .expect("an array ends");
+        let comma: &[u8] = if is_first { b"" } else { b"," };
+        Ok([comma, &text[start + 1..end]].concat())
+    });
+    let mut parts = Vec::new();
+    for list in lists {
+        let placeholder = match list.revision().is_some() {
+            true => Piece::Events(vec![Event {
+                kv: PLACEHOLDER,
+                prev_kv: None,
+            }]),
+            false => Piece::Pairs(vec![PLACEHOLDER]),
+        };
+        // An outline contains no keys or values, so a user's text cannot be mistaken for this.
+        let placeholder = encoder(placeholder, true)?;
+        let at = outline
+            .windows(placeholder.len())
+            .position(|it| it == placeholder);
+        parts.push(Part::Bytes(
+            outline.split_to(at.expect("each list has a placeholder")),
+        ));
+        parts.push(Part::List(list, Arc::clone(&encoder)));
+        outline = outline.slice(placeholder.len()..);
+    }
+    parts.push(Part::Bytes(outline));
+    Ok(send(client, parts, held))
+}
+
+/// Reads nothing until the stream is polled, and keeps `held` until it is dropped.
+fn send(client: &Client, parts: Vec<Part>, held: impl Send + 'static) -> Pieces {
+    let client = Arc::new(client.clone());
+    let pieces = stream::iter(parts).map(move |part| {
+        let _held = &held;
+        Ok::<_, Status>(match part {
+            Part::Bytes(bytes) => stream::iter([Ok(bytes)]).boxed(),
+            Part::List(list, encoder) => read(Arc::clone(&client), list, encoder),
+        })
+    });
+    pieces.try_flatten().boxed()
+}
+
+fn read(client: Arc<Client>, list: List, encoder: Encoder) -> Pieces {
+    let pieces = stream::try_unfold((list, true), move |(mut list, is_first)| {
+        let (client, encoder) = (Arc::clone(&client), Arc::clone(&encoder));
+        async move {
+            let next = move || {
+                let piece = list.next_piece()?.map(|piece| encoder(piece, is_first));
+                Ok(piece.transpose()?.map(|bytes| (bytes, list)))
+            };
+            let next = client.offload(next).await?;
+            Ok(next.map(|(bytes, list)| (client.unsent.count(bytes.into()), (list, false))))
+        }
+    });
+    pieces.boxed()
+}

@@ -1,0 +1,226 @@
+//! Reserves memory for a response with keys and values, and reads it whole or in pieces.
+//!
+//! A large response leaves the service as an *outline*, in which a placeholder stands for each
+//! list. The server then reads each [`List`] as fast as the client accepts it.
+
+use super::budget::{Held, SMALL_BYTES};
+use super::call::{Call, Client};
+use super::errors::{self, Code, Status};
+use super::keyspace::{Prepaid, Scope};
+use super::timers::{Phase, Stopwatch};
+use super::watch::types::Watch;
+use quorate_kv::{Event, Events, KeyValue, Pairs, Reads, Revision, TxnOpResult, Unread, Weight};
+use std::sync::OnceLock;
+
+/// A heavier response is read outside the threads that serve, so that it delays no other request.
+pub(super) const SHORT: Weight = Weight {
+    keys: 512,
+    bytes: 256 << 10,
+    ..Weight::MAX
+};
+/// A piece ends with the first pair or event that takes it beyond this size.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
+
+/// The lists of an outline in the order of their placeholders, and the memory for reading them.
+#[derive(Default)]
+pub struct Lists {
+    /// Empty if the response is complete.
+    pub lists: Vec<List>,
+    /// To be kept until the response has been sent.
+    pub(crate) held: Option<Held>,
+}
+
+/// The rest of a list. A clone continues from the same position.
+#[derive(Clone)]
+pub struct List {
+    source: Source,
+    scope: Scope,
+    piece_bytes: usize,
+}
+
+#[derive(Clone)]
+pub(super) enum Source {
+    Pairs(Pairs),
+    Events(Events, Watch),
+}
+
+/// Consecutive items of a [`List`].
+pub enum Piece {
+    /// The pairs of a range, or the previous pairs of a write.
+    Pairs(Vec<KeyValue>),
+    /// The events of a revision.
+    Events(Vec<Event>),
+}
+
+impl List {
+    pub(super) fn new(source: Source, scope: Scope, whole_bytes_max: usize) -> Self {
+        let piece_bytes = PIECE_BYTES.min(whole_bytes_max);
+        Self {
+            source,
+            scope,
+            piece_bytes,
+        }
+    }
+
+    /// Returns the revision of a list of events, or `None` for a list of pairs.
+    pub fn revision(&self) -> Option<Revision> {
+        match &self.source {
+            Source::Events(events, _) => Some(events.revision()),
+            Source::Pairs(_) => None,
+        }
+    }
+
+    /// Reads the next piece from the disk. Returns `None` at the end.
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, Status> {
+        Ok(match &mut self.source {
+            Source::Pairs(pairs) => {
+                let pairs = self.scope.strip(pairs.next(self.piece_bytes)?)?;
+                (!pairs.is_empty()).then_some(Piece::Pairs(pairs))
+            }
+            Source::Events(events, watch) => {
+                let events = events.next(self.piece_bytes, watch.prev_kv, &|it| watch.wants(it))?;
+                let events = self.scope.strip(events)?;
+                (!events.is_empty()).then_some(Piece::Events(events))
+            }
+        })
+    }
+}
+
+/// The memory and the request rate that a response has acquired.
+#[derive(Default)]
+pub(super) struct Room {
+    held: Option<Held>,
+    prepaid: Prepaid,
+}
+
+impl<'a> Call<'a> {
+    /// Lets a range, put, delete or transaction return an outline, whose lists go into `lists`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_pieces(self, lists: &'a OnceLock<Lists>) -> Self {
+        let lists = Some(lists);
+        Self { lists, ..self }
+    }
+
+    fn is_in_pieces(self, weight: Weight) -> bool {
+        self.lists.is_some() && weight.bytes > self.client.service.config.whole_bytes_max as u64
+    }
+
+    /// Waits for the memory of a write's response. A rejection after the write would mislead.
+    pub(super) async fn room_for_write(
+        self,
+        scope: &Scope,
+        reads: &impl Reads,
+    ) -> Result<Room, Status> {
+        let Some(reader) = self.client.service.handle.reader() else {
+            return Ok(Room::default());
+        };
+        let mut weight = reader.weigh(reads, SHORT);
+        if !weight.is_within(SHORT) {
+            let reads = reads.clone();
+            weight = self
+                .client
+                .offload(move || Ok(reader.weigh(&reads, Weight::MAX)))
+                .await?;
+        }
+        self.room(scope, weight, true).await
+    }
+
+    async fn room(self, scope: &Scope, weight: Weight, is_needed: bool) -> Result<Room, Status> {
+        let prepaid = scope.admit_response(weight.bytes).await?;
+        let held = if self.is_in_pieces(weight) {
+            Some(hold(self.client, PIECE_BYTES as u64 + weight.selected_bytes).await?)
+        } else if is_needed {
+            reserve(self.client, weight.bytes).await?
+        } else {
+            None
+        };
+        Ok(Room { held, prepaid })
+    }
+
+    /// Does the reads of a response, and passes it to `make` where that delays no other request. A
+    /// write brings the room that it has acquired before.
+    pub(super) async fn respond<T: Send + 'static>(
+        self,
+        scope: &Scope,
+        stopwatch: &mut Stopwatch<'_>,
+        mut unread: Unread,
+        room: Option<Room>,
+        make: impl FnOnce(TxnOpResult) -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let client = self.client;
+        stopwatch.enter(Phase::Room);
+        let mut weight = unread.weigh(SHORT)?;
+        let is_short = weight.is_within(SHORT);
+        if !is_short {
+            (weight, unread) = client
+                .offload(move || Ok((unread.weigh(Weight::MAX)?, unread)))
+                .await?;
+        }
+        let Room { held, prepaid } = match room {
+            Some(room) => room,
+            // A short response is counted once it exists, which is soon enough.
+            None => {
+                self.room(scope, weight, !is_short || client.unsent.is_used_up())
+                    .await?
+            }
+        };
+        stopwatch.enter(Phase::Read);
+        let (scope, is_in_pieces) = (scope.clone(), self.is_in_pieces(weight));
+        let whole_bytes_max = client.service.config.whole_bytes_max;
+        // The memory stays reserved until the work ends, even if the client leaves.
+        let work = move || {
+            if !is_in_pieces {
+                let result = scope.outbound_prepaid(unread.read()?, prepaid)?;
+                return Ok((
+                    make(result),
+                    Lists {
+                        lists: Vec::new(),
+                        held,
+                    },
+                ));
+            }
+            scope.charge_response(weight.bytes, prepaid);
+            let (outline, lists) = unread.outline()?;
+            let list = |pairs| List::new(Source::Pairs(pairs), scope.clone(), whole_bytes_max);
+            let lists = lists.into_iter().map(list).collect();
+            Ok((make(outline), Lists { lists, held }))
+        };
+        let (made, lists) = if is_short {
+            work()
+        } else {
+            client.offload(work).await
+        }?;
+        if let Some(wanted) = self.lists.filter(|_| is_in_pieces) {
+            assert!(wanted.set(lists).is_ok(), "a call has one response");
+        }
+        Ok(made)
+    }
+}
+
+/// Reserves memory for a whole response of this size. A small one needs none.
+pub(super) async fn reserve(client: &Client, bytes: u64) -> Result<Option<Held>, Status> {
+    if bytes <= SMALL_BYTES as u64 {
+        return Ok(None);
+    }
+    // While it is made, it is there twice: as values and as bytes for the wire.
+    hold(client, bytes.saturating_mul(2)).await.map(Some)
+}
+
+/// Waits for memory, unless this member can never have that much.
+pub(super) async fn hold(client: &Client, bytes: u64) -> Result<Held, Status> {
+    let bytes_max = client.service.response_bytes_max();
+    if bytes > bytes_max {
+        let text = format!(
+            "quorate: this response needs {} MiB of memory at once, and this member has {} MiB for \
+             it: request fewer keys, sort them in the client, or raise the member's memory limit",
+            bytes.div_ceil(1 << 20),
+            bytes_max >> 20
+        );
+        return Err(Status::new(Code::ResourceExhausted, text));
+    }
+    let held = client
+        .unsent
+        .wait(usize::try_from(bytes).unwrap_or(usize::MAX));
+    held.await.ok_or(errors::TOO_MANY_REQUESTS)
+}

@@ -1,0 +1,180 @@
+//! Rejects writes that would exceed the quota, the disk or the memory of the smallest member.
+//!
+//! The member that serves a write checks it before the proposal. Applying never rejects a command
+//! for space, because every member must reach the same state.
+
+use super::call::Service;
+use super::errors::{self, Status};
+use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
+use std::sync::atomic::Ordering;
+use tokio::sync::SemaphorePermit;
+
+/// The state may exceed its limit by one part in this many for each of two reasons: writes that a
+/// member has in flight, and deleted keys that only the next compaction can free.
+const SLACK_PARTS: u64 = 16;
+/// One response may always have this much memory.
+const RESPONSE_BYTES_MIN: u64 = 24 << 20;
+
+/// What there is too little of for a write. Deletions and compaction are always possible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Shortage {
+    #[error(
+        "quorate: the database uses {in_use_bytes} bytes of its {quota_bytes}-byte quota: delete \
+         keys and compact, or raise the quota"
+    )]
+    Quota { in_use_bytes: u64, quota_bytes: u64 },
+    #[error(
+        "quorate: only {free_bytes} of {total_bytes} bytes are free on the disk, and they are \
+         reserved for deletes and compaction: free up disk space, or use a larger disk"
+    )]
+    Disk { free_bytes: u64, total_bytes: u64 },
+    #[error(
+        "quorate: the keys, their history and the leases fill the {} MiB that member {:x} has for \
+         them in its memory limit of {} MiB: delete keys or leases and compact, or raise the limit",
+        .0.state_bytes >> 20, .0.member_id, .0.memory_bytes >> 20
+    )]
+    Memory(MemoryLimit),
+}
+
+/// The memory limit of the smallest member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimit {
+    pub member_id: u64,
+    pub memory_bytes: u64,
+    pub state_bytes: u64,
+}
+
+/// Returns the number of bytes by which the writes in flight may grow the state.
+pub(super) fn growth_bytes_max(state_bytes: u64) -> u32 {
+    (state_bytes / SLACK_PARTS).min(1 << 30) as u32
+}
+
+impl Service {
+    /// Rejects a write that would take the history to its quota, or that adds to a disk or a memory
+    /// that is nearly full.
+    pub(super) async fn check_quota(&self, cost_bytes: u64) -> Result<(), Status> {
+        let Some(shortage) = self.shortage_for(cost_bytes) else {
+            return Ok(());
+        };
+        let alarm = Alarm {
+            kind: AlarmKind::NoSpace,
+            member: self.member().member_id,
+        };
+        if self.config.quota_alarm
+            && matches!(shortage, Shortage::Quota { .. })
+            && !self.alarms().contains(&alarm)
+        {
+            // Should this fail, the next refusal raises it.
+            let _ = Box::pin(self.handle.propose(Op::Alarm {
+                alarm,
+                raised: true,
+            }))
+            .await;
+        }
+        self.refused_bytes.fetch_min(cost_bytes, Ordering::Relaxed);
+        Err(errors::NO_SPACE)
+    }
+
+    /// Waits until `op` may be in flight. The state does not show such writes yet, so without this
+    /// bound, any number of them could pass the check for memory together.
+    pub(super) async fn admit_growth(
+        &self,
+        op: &Op,
+    ) -> Result<Option<SemaphorePermit<'_>>, Status> {
+        let bytes = memory::growth(op).min(growth_bytes_max(self.config.limits.state_bytes).into());
+        if bytes == 0 {
+            return Ok(None);
+        }
+        if let Ok(permit) = self.growing.try_acquire_many(bytes as u32) {
+            return Ok(Some(permit));
+        }
+        let permit = Box::pin(self.growing.acquire_many(bytes as u32)).await;
+        match self.memory_shortage() {
+            Some(_) => Err(errors::NO_SPACE),
+            None => Ok(permit.ok()),
+        }
+    }
+
+    /// Why writes are refused: until one would fit that was as small as the smallest refused.
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        let refused_bytes = self.refused_bytes.load(Ordering::Relaxed);
+        let smallest = if refused_bytes == u64::MAX {
+            1
+        } else {
+            refused_bytes
+        };
+        let shortage = self.shortage_for(smallest);
+        if shortage.is_none() {
+            self.refused_bytes.store(u64::MAX, Ordering::Relaxed);
+        }
+        shortage
+    }
+
+    pub(super) fn shortage_for(&self, cost_bytes: u64) -> Option<Shortage> {
+        if cost_bytes == 0 {
+            return None;
+        }
+        let volume = self.handle.volume();
+        if volume.is_short() {
+            let space = volume.space();
+            return Some(Shortage::Disk {
+                free_bytes: space.free_bytes,
+                total_bytes: space.total_bytes,
+            });
+        }
+        self.memory_shortage().or_else(|| {
+            let quota_bytes = self.settings.quota_backend_bytes()?;
+            let sizes = self.handle.reader()?.sizes();
+            let in_use_bytes = sizes.in_use;
+            let is_refused = quota::check(cost_bytes, sizes, quota_bytes).is_err();
+            is_refused.then_some(Shortage::Quota {
+                in_use_bytes,
+                quota_bytes,
+            })
+        })
+    }
+
+    fn memory_shortage(&self) -> Option<Shortage> {
+        let (state, limit) = (self.handle.reader()?.memory(), self.memory_limit());
+        let spared_bytes = state.spared_bytes.min(limit.state_bytes / SLACK_PARTS);
+        let is_full = state.bytes.saturating_sub(spared_bytes) >= limit.state_bytes;
+        if self.was_memory_full.load(Ordering::Relaxed) != is_full
+            && self.was_memory_full.swap(is_full, Ordering::Relaxed) != is_full
+        {
+            match is_full {
+                true => tracing::error!(why = %Shortage::Memory(limit), "writes are rejected"),
+                false => tracing::info!("there is enough memory again: writes are accepted"),
+            }
+        }
+        is_full.then_some(Shortage::Memory(limit))
+    }
+
+    pub(super) fn memory_limit(&self) -> MemoryLimit {
+        let (member, own) = (self.member(), &self.config.limits);
+        let (member_id, memory_bytes, state_bytes) = match member.resources.smallest {
+            Some((id, it)) if it.state_bytes < own.state_bytes => {
+                (id, it.memory_bytes, it.state_bytes)
+            }
+            _ => (member.member_id, own.memory_bytes, own.state_bytes),
+        };
+        MemoryLimit {
+            member_id,
+            memory_bytes,
+            state_bytes,
+        }
+    }
+
+    /// Returns the most memory that one response may hold at once. It may borrow what the state
+    /// does not use, and only one such response is made at a time.
+    pub(super) fn response_bytes_max(&self) -> u64 {
+        let limits = &self.config.limits;
+        let used_bytes = self
+            .handle
+            .reader()
+            .map_or(0, |reader| reader.memory().bytes);
+        let unused_bytes = limits.state_bytes.saturating_sub(used_bytes);
+        RESPONSE_BYTES_MIN
+            .max(limits.unsent_bytes as u64)
+            .saturating_add(unused_bytes)
+    }
+}

@@ -1,0 +1,25 @@
+//! Ends the process if the member's event loop is stuck, or cannot end, because its disk hangs.
+//!
+//! The loop normally notices that by itself. This thread covers a loop that waits for a read, and
+//! a shutdown that waits for a sync. It logs nothing, because the log may be on the same disk.
+
+use quorate_member::{BackgroundThread, Handle};
+use std::time::Duration;
+
+/// The loop gets this long beyond the disk timeout to exit with a reason.
+const GRACE_S: u64 = 10;
+
+/// Starts the thread, which runs until it is dropped. A timeout of 0 disables it.
+pub fn start(handle: Handle, disk_timeout_ms: u64) -> std::io::Result<BackgroundThread> {
+    // Counting its own sleeps ignores the time for which the whole process was paused.
+    let (mut last, mut stuck_s) = (0, 0);
+    BackgroundThread::start("watchdog", move || {
+        let ticks = handle.ticks();
+        let is_stuck = ticks == last && ticks != 0;
+        (last, stuck_s) = (ticks, if is_stuck { stuck_s + 1 } else { 0 });
+        if stuck_s >= disk_timeout_ms / 1000 + GRACE_S {
+            std::process::exit(1);
+        }
+        (disk_timeout_ms > 0).then_some(Duration::from_secs(1))
+    })
+}
