@@ -7,6 +7,8 @@ use super::stats::Ratio;
 
 /// Where `--publish` writes the chart, relative to the repository.
 pub const PATH: &str = "docs/pictures/benchmarks.svg";
+/// The same for the rows about disks.
+pub const DISKS_PATH: &str = "docs/pictures/slow-disks.svg";
 
 const TITLE: &str = "Quorate's figure divided by etcd's (lower is better)";
 const WIDTH: f64 = 820.0;
@@ -27,6 +29,7 @@ fn heading(table: Table) -> &'static str {
         Table::Kubernetes => "CPU per Kubernetes update or list",
         Table::Failover => "Median write gap when the leader stops",
         Table::Trials => "CPU per event or request",
+        Table::Disk => "p99 latency of a client with all endpoints",
         Table::Expiry | Table::Size => "Time to complete",
     }
 }

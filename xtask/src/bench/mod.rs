@@ -10,6 +10,7 @@ mod chart;
 mod compare;
 mod control;
 mod cpu_limit;
+mod disks;
 mod failover;
 mod keyspaces;
 mod kubernetes;
@@ -23,12 +24,12 @@ mod size;
 mod stats;
 mod trials;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use load::{QUORATE, Stage};
 use quorate_support::cluster::{self, Server};
 use quorate_support::{etcd, shell};
-use report::Report;
+use report::{Report, Row, Table};
 use std::path::{Path, PathBuf};
 
 /// Options of the benchmark.
@@ -49,7 +50,7 @@ pub struct Options {
     /// Also load a million keys and measure restart time and memory (takes a few minutes).
     #[arg(long)]
     million: bool,
-    /// Also measure watchers, leases, backups and large stores (80 minutes, 35 GB of disk).
+    /// Also measure watchers, leases, bad disks, backups and large stores (85 minutes, 35 GB).
     #[arg(long)]
     trials: bool,
     /// The number of rounds for each watch, lease and transaction trial.
@@ -64,7 +65,7 @@ pub struct Options {
     /// Also measure this `quorate` binary, such as a build of an earlier commit.
     #[arg(long, value_name = "PROGRAM")]
     before: Option<PathBuf>,
-    /// Print the results as Markdown tables, and write docs/pictures/benchmarks.svg.
+    /// Print the results as Markdown tables, and write the charts in docs/pictures.
     #[arg(long)]
     publish: bool,
 }
@@ -99,7 +100,7 @@ pub fn run(options: &Options) -> Result<()> {
     if options.publish {
         // A failed trial must not lose the results of the hour before it.
         print!("{}", publish::tables(&report.rows));
-        let drawn = draw_chart(&report, &machine);
+        let drawn = draw_charts(report.rows, &machine);
         measured.and(drawn)?;
     } else {
         measured?;
@@ -110,11 +111,18 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn draw_chart(report: &Report, machine: &str) -> Result<()> {
-    let chart = chart::draw(&report.rows, machine)
-        .context("there is no chart, because no selected workload runs on etcd")?;
-    std::fs::write(shell::root().join(chart::PATH), chart)?;
-    println!("\nwrote {}", chart::PATH);
+fn draw_charts(rows: Vec<Row>, machine: &str) -> Result<()> {
+    let (disks, others): (Vec<_>, _) = rows.into_iter().partition(|it| it.table == Table::Disk);
+    let charts = [(chart::PATH, others), (chart::DISKS_PATH, disks)];
+    let charts = charts.map(|(path, rows)| Some((path, chart::draw(&rows, machine)?)));
+    ensure!(
+        charts.iter().any(Option::is_some),
+        "there is no chart, because no selected workload runs on etcd"
+    );
+    for (path, chart) in charts.into_iter().flatten() {
+        std::fs::write(shell::root().join(path), chart)?;
+        println!("\nwrote {path}");
+    }
     Ok(())
 }
 
@@ -134,6 +142,7 @@ fn measure(stage: &Stage, report: &mut Report) -> Result<()> {
         return Ok(());
     }
     trials::run(stage, report)?;
+    disks::run(stage, report)?;
     for (name, trial) in [backup::ALL, archive::ALL, keyspaces::ALL, partitions::ALL].concat() {
         if stage.selects(name) {
             println!("{name}");

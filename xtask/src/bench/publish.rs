@@ -28,6 +28,7 @@ fn columns(table: Table) -> &'static [&'static str] {
             "p99 of concurrent puts (ms)",
             "Ratio",
         ],
+        Table::Disk => &["Failures", "p99 (ms)", "Healthy p99 (ms)"],
         Table::Size => &[
             "Keys",
             "Time (s)",

@@ -10,6 +10,7 @@ pub enum Table {
     Failover,
     Trials,
     Expiry,
+    Disk,
     Size,
 }
 

@@ -110,6 +110,11 @@ pub fn chains() -> Result<PathBuf> {
     client("etcd-chains", include_str!("chains.go"))
 }
 
+/// Builds the client that `steady.go` describes if it is missing, and returns its path.
+pub fn steady() -> Result<PathBuf> {
+    client("etcd-steady", include_str!("steady.go"))
+}
+
 /// Builds one of our etcd clients from its source if it is missing, and returns its path.
 fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
     let program = Program {
