@@ -265,8 +265,9 @@ fn a_large_deletion_is_not_built_for_every_watcher_at_once() {
     survives(&member, || {
         let slow = Vec::from_iter((0..scaled(30)).map(|_| stalled_watchers(&member, 1, 0)));
         delete_watched(&member, slow.len());
-        wait_for("an eviction", || {
-            member.metric("quorate_server_evictions_total") > 0
+        let pieces = slow.len() * MB / 4..slow.len() * MB;
+        wait_for("every watcher to hold one piece of the 40 MB", || {
+            pieces.contains(&member.metric("quorate_server_unsent_bytes"))
         });
         slow
     });

@@ -155,34 +155,35 @@ impl Cursor {
     /// Visits the writes of the present revision. They are not collected, because one revision can
     /// be larger than the memory that is free.
     pub fn writes(&self, mut visit: impl FnMut(Write)) -> Result<(), Error> {
-        self.writes_from(0, |write| {
+        self.writes_from(0, |_, write| {
             visit(write);
             ControlFlow::Continue(())
         })
     }
 
+    /// Visits the writes from number `first` on. A compaction can leave gaps in their numbers.
     pub(super) fn writes_from(
         &self,
-        sub: u32,
-        mut visit: impl FnMut(Write) -> ControlFlow<()>,
+        mut first: u32,
+        mut visit: impl FnMut(u32, Write) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         let (pin, main) = (self.shared.log.pin(), self.revision);
-        for first in (sub..).step_by(CHUNK_ENTRIES) {
+        loop {
             let state = self.shared.state.read();
             let chunk = state.journal.since(main, first);
             let chunk = chunk.take_while(|written| written.main == main);
             let chunk: Vec<Written> = chunk.take(CHUNK_ENTRIES).copied().collect();
             drop(state);
             for written in &chunk {
-                if visit(read(&pin, written)?).is_break() {
+                if visit(written.sub, read(&pin, written)?).is_break() {
                     return Ok(());
                 }
+                first = written.sub + 1;
             }
             if chunk.len() < CHUNK_ENTRIES {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
     }
 
     /// Visits the events of a deletion of the present revision, as far as they lie in `wanted`.

@@ -48,10 +48,17 @@ impl Pairs {
             (selected.count, selected.matched, Some(Arc::new(keys)))
         } else {
             let (count, mut matched) = (range::count(shared, &read), 0);
-            Walk::new(&request.interval, *view, plan.direction).run(shared, |_, version| {
+            let mut last = None;
+            Walk::new(&request.interval, *view, plan.direction).run(shared, |key, version| {
                 matched += usize::from(range::passes(request, version));
+                if plan.limit == Some(matched) {
+                    last = Some((key.to_vec(), count.saturating_sub(matched as u64)));
+                }
                 stop_if(plan.limit.is_some_and(|limit| matched > limit))
             });
+            if let Some((last, rest)) = last {
+                range::remember_rest(shared, &read, &plan, &last, rest);
+            }
             (count, matched, None)
         };
         let left = plan.limit.map_or(matched, |limit| limit.min(matched));
@@ -190,7 +197,8 @@ impl Events {
                 }
                 stop_if(bytes >= bytes_max.max(1))
             };
-            cursor.writes_from(self.sub, |write| {
+            cursor.writes_from(self.sub, |sub, write| {
+                self.sub = sub;
                 let flow = match write {
                     Write::Key(event) => add(event),
                     Write::Range(deletion) => {

@@ -28,6 +28,8 @@ pub struct StateMemory {
     /// The part for keys that were deleted at the compacted revision. Only a compaction at a later
     /// revision frees it.
     pub spared_bytes: u64,
+    /// Whether the current revision is the compacted one, so that no compaction can free anything.
+    pub is_compacted: bool,
 }
 
 impl Reader {
@@ -38,6 +40,7 @@ impl Reader {
         StateMemory {
             bytes: state.index.memory_bytes() + state.leases.memory_bytes() + rows * ROW_BYTES,
             spared_bytes: state.spared_memory_bytes,
+            is_compacted: state.compacted >= state.revision,
         }
     }
 }

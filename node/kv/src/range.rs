@@ -20,9 +20,6 @@ use std::ops::ControlFlow;
 /// How far above twice the limit a sorted selection grows before it is cut back.
 pub(super) const SELECTION_SLACK: usize = 1024;
 
-/// The largest limit with which a range counts as one page of a list.
-const PAGE_KEYS_MAX: usize = 10_000;
-
 /// The number of records that are sorted by location and read together.
 const READ_BATCH: usize = 1024;
 
@@ -166,6 +163,7 @@ pub(super) fn single(
 
 pub(super) fn count(shared: &Shared, read: &Read) -> u64 {
     read.count
+        .or_else(|| known_count(&shared.counts, read.view, &read.request.interval))
         .unwrap_or_else(|| walk::count(shared, &read.request.interval, read.view))
 }
 
@@ -183,10 +181,9 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Whether a response that is sent in pieces holds all of its keys. A sorted one must. A page
-    /// does, because that also tells the count of the next page.
+    /// Whether a response that is sent in pieces holds all of its keys, as a sorted one must.
     pub(super) fn selects_in_advance(&self) -> bool {
-        self.sort.is_some() || self.limit.is_some_and(|limit| limit <= PAGE_KEYS_MAX)
+        self.sort.is_some()
     }
 
     pub(super) fn of(request: &RangeRequest) -> Self {
@@ -278,7 +275,15 @@ pub(super) fn select(
     }
     found.truncate(plan.limit.unwrap_or(usize::MAX));
     let count = count.unwrap_or(seen);
-    remember_rest(&shared.counts, request, view, plan, &found, count);
+    if let Some(last) = found.last() {
+        remember_rest(
+            shared,
+            read,
+            plan,
+            &last.key,
+            count.saturating_sub(found.len() as u64),
+        );
+    }
     Ok(Selected {
         found,
         matched,
@@ -295,20 +300,14 @@ fn known_count(counts: &Counts, view: View, interval: &Interval) -> Option<u64> 
 }
 
 /// Tells the count of the next page, if this is one of a listing in key order.
-fn remember_rest(
-    counts: &Counts,
-    request: &RangeRequest,
-    view: View,
-    plan: &Plan,
-    found: &[Found],
-    count: u64,
-) {
+pub(super) fn remember_rest(shared: &Shared, read: &Read, plan: &Plan, last: &[u8], rest: u64) {
     let listing = plan.sort.is_none()
         && plan.direction == Direction::Forward
-        && !request.has_revision_bounds();
-    let rest = count.saturating_sub(found.len() as u64);
-    if let (View::At(revision), Some(last), true) = (view, found.last(), listing && rest > 0) {
-        counts.note(revision, &request.interval, &last.key, rest);
+        && !read.request.has_revision_bounds();
+    if let (View::At(revision), true) = (read.view, listing && rest > 0) {
+        shared
+            .counts
+            .note(revision, &read.request.interval, last, rest);
     }
 }
 

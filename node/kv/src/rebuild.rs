@@ -280,8 +280,11 @@ impl Rebuild {
         self.index
             .delete(interval.start(), interval.end().as_deref(), place, location);
         let compacted = self.known_compaction();
+        if place.0 >= compacted {
+            return;
+        }
         // Every earlier deletion has been pruned, so the stale keys are those of this one.
-        while place.0 < compacted {
+        loop {
             let (mut keys, mut dead) = (Vec::new(), Vec::new());
             self.index.visit(interval.start(), Want::Stale, |entry| {
                 if keys.len() == CHUNK_ENTRIES || !interval.contains(entry.key()) {

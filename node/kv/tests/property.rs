@@ -278,24 +278,33 @@ fn read_both_ways(unread: Unread) -> TxnOpResult {
             _ => {}
         }
     }
-    let (mut outline, lists) = unread.clone().outline().unwrap();
+    let (mut outline, lists) = unread
+        .clone()
+        .outline()
+        .expect("the pinned state is readable");
     let mut lists = lists.into_iter();
     fill(&mut outline, &mut || {
-        let mut list = lists.next().unwrap();
-        let pieces = std::iter::repeat_with(|| list.next(500).unwrap());
+        let mut list = lists.next().expect("the pinned state is readable");
+        let pieces =
+            std::iter::repeat_with(|| list.next(500).expect("the pinned state is readable"));
         pieces
             .take_while(|piece| !piece.is_empty())
             .flatten()
             .collect()
     });
-    assert_eq!(outline, unread.read().unwrap());
+    assert_eq!(
+        outline,
+        unread.read().expect("the pinned state is readable")
+    );
     outline
 }
 
 /// Reads the events of a revision at once and in small pieces, which must give the same.
 fn compare_events(reader: &Reader, revision: i64) {
     let (mut cursor, all) = (
-        reader.cursor(Revision(revision)).unwrap(),
+        reader
+            .cursor(Revision(revision))
+            .expect("the pinned state is readable"),
         Interval::From(Bytes::new()),
     );
     cursor.advance(Revision(revision));
@@ -304,12 +313,18 @@ fn compare_events(reader: &Reader, revision: i64) {
         Write::Key(event) => whole.push(event),
         Write::Range(range) => cursor.expand(&range, &all, |event| whole.push(event)),
     };
-    cursor.writes(visit).unwrap();
-    whole
-        .iter_mut()
-        .for_each(|event| cursor.add_previous(event).unwrap());
+    cursor.writes(visit).expect("the pinned state is readable");
+    whole.iter_mut().for_each(|event| {
+        cursor
+            .add_previous(event)
+            .expect("the pinned state is readable")
+    });
     let mut events = cursor.events(all);
-    let pieces = std::iter::repeat_with(|| events.next(2000, true, &|_| true).unwrap());
+    let pieces = std::iter::repeat_with(|| {
+        events
+            .next(2000, true, &|_| true)
+            .expect("the pinned state is readable")
+    });
     let pieces = pieces.take_while(|piece| !piece.is_empty());
     assert_eq!(Vec::from_iter(pieces.flatten()), whole, "at {revision}");
 }
@@ -414,7 +429,11 @@ fn run(steps: &[Step]) {
     );
     subject.flush();
     let mut compactor = subject.store().compactor();
-    while compactor.step(1 << 20).unwrap() == Pruned::Worked {}
+    while compactor
+        .step(1 << 20)
+        .expect("the pinned state is readable")
+        == Pruned::Worked
+    {}
     let memory = subject.store().reader().memory();
     subject.restart();
     assert_eq!(subject.store().reader().memory(), memory, "after a restart");

@@ -37,7 +37,7 @@ type Encoder = Arc<dyn Fn(Piece, bool) -> Result<Vec<u8>, Status> + Send + Sync>
 
 enum Part {
     Bytes(Bytes),
-    List(List, Encoder),
+    List(Box<List>, Encoder),
 }
 
 /// The messages that contain lists.
@@ -117,7 +117,7 @@ fn expand(
                     len += encode_items(number, piece).len();
                 }
                 parts.push(Part::List(
-                    list,
+                    Box::new(list),
                     Arc::new(move |piece, _| Ok(encode_items(number, piece))),
                 ));
             }
@@ -193,7 +193,7 @@ pub fn json(
         parts.push(Part::Bytes(
             outline.split_to(at.expect("each list has a placeholder")),
         ));
-        parts.push(Part::List(list, Arc::clone(&encoder)));
+        parts.push(Part::List(Box::new(list), Arc::clone(&encoder)));
         outline = outline.slice(placeholder.len()..);
     }
     parts.push(Part::Bytes(outline));
@@ -213,7 +213,7 @@ fn send(client: &Client, parts: Vec<Part>, held: impl Send + 'static) -> Pieces 
     pieces.try_flatten().boxed()
 }
 
-fn read(client: Arc<Client>, list: List, encoder: Encoder) -> Pieces {
+fn read(client: Arc<Client>, list: Box<List>, encoder: Encoder) -> Pieces {
     let pieces = stream::try_unfold((list, true), move |(mut list, is_first)| {
         let (client, encoder) = (Arc::clone(&client), Arc::clone(&encoder));
         async move {

@@ -3,8 +3,10 @@
 //! The member that serves a write checks it before the proposal. Applying never rejects a command
 //! for space, because every member must reach the same state.
 
+use super::budget::ROOM_TIMEOUT;
 use super::call::Service;
 use super::errors::{self, Status};
+use quorate_base::env::within;
 use quorate_kv::{Alarm, AlarmKind, Op, memory, quota};
 use std::sync::atomic::Ordering;
 use tokio::sync::SemaphorePermit;
@@ -12,6 +14,8 @@ use tokio::sync::SemaphorePermit;
 /// The state may exceed its limit by one part in this many for each of two reasons: writes that a
 /// member has in flight, and deleted keys that only the next compaction can free.
 const SLACK_PARTS: u64 = 16;
+/// The writes that one member has in flight may take one part in this many of a log buffer.
+const LOG_PARTS: u64 = 6;
 /// One response may always have this much memory.
 const RESPONSE_BYTES_MIN: u64 = 24 << 20;
 
@@ -76,23 +80,39 @@ impl Service {
     }
 
     /// Waits until `op` may be in flight. The state does not show such writes yet, so without this
-    /// bound, any number of them could pass the check for memory together.
+    /// bound, any number of them could pass the check for memory together. The bound also keeps a
+    /// burst of large values from filling the leader's buffers, which would reject them.
     pub(super) async fn admit_growth(
         &self,
         op: &Op,
     ) -> Result<Option<SemaphorePermit<'_>>, Status> {
-        let bytes = memory::growth(op).min(growth_bytes_max(self.config.limits.state_bytes).into());
-        if bytes == 0 {
+        let (limits, growth_bytes) = (&self.config.limits, memory::growth(op));
+        if growth_bytes == 0 {
             return Ok(None);
         }
-        if let Ok(permit) = self.growing.try_acquire_many(bytes as u32) {
-            return Ok(Some(permit));
-        }
-        let permit = Box::pin(self.growing.acquire_many(bytes as u32)).await;
+        let all = u64::from(growth_bytes_max(limits.state_bytes));
+        let for_payload =
+            all.saturating_mul(quota::cost(op)) / (limits.log_bytes as u64 / LOG_PARTS);
+        let share = growth_bytes.max(for_payload).min(all) as u32;
+        let permit = if let Ok(permit) = self.growing.try_acquire_many(share) {
+            Some(permit)
+        } else {
+            let waited = within(&*self.clock, ROOM_TIMEOUT, self.growing.acquire_many(share));
+            Box::pin(waited)
+                .await
+                .ok_or(errors::TOO_MANY_REQUESTS)?
+                .ok()
+        };
         match self.memory_shortage() {
             Some(_) => Err(errors::NO_SPACE),
-            None => Ok(permit.ok()),
+            None => Ok(permit),
         }
+    }
+
+    /// Returns whether a move must stop, so that the keyspaces that are here can still write.
+    pub(super) fn is_memory_nearly_full(&self) -> bool {
+        let used_bytes = self.handle.reader().map_or(0, |it| it.memory().bytes);
+        used_bytes > self.memory_limit().state_bytes / 8 * 7
     }
 
     /// Why writes are refused: until one would fit that was as small as the smallest refused.
@@ -136,7 +156,11 @@ impl Service {
 
     fn memory_shortage(&self) -> Option<Shortage> {
         let (state, limit) = (self.handle.reader()?.memory(), self.memory_limit());
-        let spared_bytes = state.spared_bytes.min(limit.state_bytes / SLACK_PARTS);
+        // A compaction needs a later revision to free these keys, so one write must be possible.
+        let spared_bytes = match state.is_compacted {
+            true => state.spared_bytes,
+            false => state.spared_bytes.min(limit.state_bytes / SLACK_PARTS),
+        };
         let is_full = state.bytes.saturating_sub(spared_bytes) >= limit.state_bytes;
         if self.was_memory_full.load(Ordering::Relaxed) != is_full
             && self.was_memory_full.swap(is_full, Ordering::Relaxed) != is_full

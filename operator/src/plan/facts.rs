@@ -31,7 +31,7 @@ pub struct Facts<'a> {
     pub membership_problem: String,
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
-    /// Voters that answer, have caught up and are heard by the leader.
+    /// Voters that answer, have caught up, are heard by the leader and have no stalled disk.
     pub healthy: BTreeSet<MemberId>,
 }
 
@@ -61,7 +61,12 @@ impl<'a> Facts<'a> {
                 Role::Learner => facts.learners.insert(*id),
             };
             let answers = member.slot.is_some_and(|slot| facts.is_joined(slot, *id));
-            if member.role == Role::Voter && answers && member.caught_up && member.in_contact {
+            let node = member
+                .slot
+                .and_then(|slot| observed.nodes.get(&slot)?.known());
+            let is_current =
+                member.caught_up && member.in_contact && node.is_some_and(|it| !it.is_disk_stalled);
+            if member.role == Role::Voter && answers && is_current {
                 facts.healthy.insert(*id);
             }
         }

@@ -5,7 +5,7 @@
 
 use super::conditions::{Finding, finding, life_in_trouble, noted, quorum_message};
 use super::ready::{foreign_member, outdated_member, reconciling, unready_voter};
-use super::{Inputs, backup, evidence};
+use super::{Inputs, backup, evidence, room};
 use crate::plan::{Facts, Note, Reason, conflict};
 
 pub(super) const TYPES: [&str; 9] = [
@@ -109,6 +109,13 @@ fn degraded(facts: &Facts, inputs: &Inputs) -> Verdict {
             "True",
             "MemberDown",
             evidence::lost_quorum(facts, inputs)?,
+        ))
+    })
+    .or_else(|| {
+        Some(verdict(
+            "True",
+            "DiskStalled",
+            room::stalled_disks(facts, inputs)?,
         ))
     })
     .or_else(|| unreachable(facts))

@@ -311,6 +311,7 @@ fn outcome(spec: &Value) -> Result<Outcome, Invalid> {
         spec: &cluster.spec,
         epoch: 1,
         voters: 3,
+        stalled: 0,
         restarted_at: None,
         exists: true,
     };

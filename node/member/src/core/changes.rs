@@ -147,6 +147,9 @@ impl Core {
         let voter = self.raft.membership().voters.contains(&MemberId(id));
         if voter {
             self.check_strict(expected, Strict::RemoveVoter(id))?;
+            if self.depends_on_stalled_disk_without(id) {
+                return Err(Held::Refused(CallRefusal::Unhealthy));
+            }
         }
         if voter && id != self.id() {
             let change = Change::AddLearner(MemberId(id));

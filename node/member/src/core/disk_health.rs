@@ -68,13 +68,15 @@ impl Waits {
         self.wal_ms(now_ms) >= LATE_MS && self.unsynced_bytes < buffer_bytes
     }
 
-    /// Returns how long the oldest write to either log has been waiting.
-    pub fn current_ms(&self, now_ms: u64) -> u64 {
+    /// Returns how long either log has had writes to do without completing any.
+    pub fn hung_ms(&self, now_ms: u64) -> u64 {
         let history_ms = now_ms.saturating_sub(self.history.1 + HISTORY_GRACE_MS);
-        self.wal_ms(now_ms).max(history_ms)
+        self.wal_ms(now_ms)
+            .min(now_ms - self.completed.0)
+            .max(history_ms)
     }
 
-    /// Like [`Waits::current_ms`], but it does not fall between the writes of a slow disk.
+    /// Returns how long writes wait. This does not fall between the writes of a slow disk.
     pub fn recent_ms(&self, now_ms: u64) -> u64 {
         let (at_ms, waited_ms) = self.completed;
         let last_ms = if now_ms < at_ms + RECENT_MS {
@@ -82,7 +84,7 @@ impl Waits {
         } else {
             0
         };
-        self.current_ms(now_ms).max(last_ms)
+        self.hung_ms(now_ms).max(self.wal_ms(now_ms)).max(last_ms)
     }
 
     fn wal_ms(&self, now_ms: u64) -> u64 {
@@ -138,7 +140,9 @@ impl Policy {
         self.slow_since_ms = is_slow.then(|| self.slow_since_ms.unwrap_or(now_ms));
         let slow_ms = self.slow_since_ms.map_or(0, |since_ms| now_ms - since_ms);
         let has_hung = |part: u64| timeout_ms > 0 && seen.hung_ms >= timeout_ms / part;
-        self.sheds_clients = others_ms.is_some()
+        // The peers' reports are older than this member's own wait, so one look is not enough.
+        let is_slow = slow_ms >= election_ms;
+        self.sheds_clients = is_slow
             && is_stalled(seen.wait_ms, election_ms)
             && (self.sheds_clients || seen.percent_full >= 75 || has_hung(2));
         let is_due = seen.percent_full >= 50 || slow_ms >= SLOW_LEADER_ELECTIONS * election_ms;
@@ -189,6 +193,26 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_looks_slower_than_its_peers_only_briefly_keeps_its_duties() {
+        let others = |ms: u64| Some(if ms.is_multiple_of(2000) { 0 } else { ms });
+        assert_eq!(seconds(10, others), [None, None, Some(60)]);
+    }
+
+    #[test]
+    fn a_disk_that_completes_writes_does_not_hang() {
+        let mut waits = Waits::default();
+        let write = |id| Persist {
+            id: PersistId(id),
+            hard_state: None,
+            entries: Vec::new(),
+        };
+        waits.begin(&[write(1), write(2)], 0);
+        waits.complete(PersistId(1), 3000);
+        waits.observe_history(LogIndex(0), false, 5000);
+        assert_eq!((waits.hung_ms(5000), waits.recent_ms(5000)), (2000, 5000));
+    }
+
+    #[test]
     fn a_disk_stays_slow_between_its_writes_and_then_recovers() {
         let (mut waits, id) = (Waits::default(), PersistId(1));
         waits.begin(
@@ -210,7 +234,7 @@ mod tests {
         );
         waits.observe_history(LogIndex(0), true, 5000);
         assert_eq!(
-            waits.current_ms(5000),
+            waits.hung_ms(5000),
             2000,
             "the revision log has made no progress"
         );

@@ -54,16 +54,21 @@ impl Core {
     pub fn watch_resources(&mut self, is_short: bool, lacks_space: bool) -> Option<u64> {
         let (now_ms, limits) = (self.time.ms(), self.config.limits);
         let (synced, writable) = (self.store.log().synced().index, self.writable_index());
+        let cannot_apply = is_short && self.store.log().is_over_limit();
+        let has_old_leader = self
+            .raft
+            .leader()
+            .is_some_and(|it| it.0 != self.id() && !self.speaks_protocol_6(it.0));
         let watch = &mut self.resources;
         // A revision log without space waits too, but the member stays useful until memory is full.
-        let has_work = synced < writable && !self.exchanging && !is_short;
+        let has_work = synced < writable && !self.exchanging && (!is_short || cannot_apply);
         watch.waits.observe_history(synced, has_work, now_ms);
-        if lacks_space {
+        if lacks_space || cannot_apply {
             watch.lacked_space_ms = now_ms;
         }
         let hung_ms = watch
             .waits
-            .current_ms(now_ms)
+            .hung_ms(now_ms)
             .min(now_ms - watch.lacked_space_ms);
         let buffered = watch
             .waits
@@ -79,7 +84,12 @@ impl Core {
         let seen = Observation {
             wait_ms: report.disk_wait_ms,
             hung_ms,
-            percent_full: 100 * buffered / limits.log_bytes,
+            // Without receipts, the leader's window is full long before the buffer is.
+            percent_full: if has_old_leader {
+                100
+            } else {
+                100 * buffered / limits.log_bytes
+            },
             others_wait_ms: self.others_wait_ms(),
         };
         let (election_ms, timeout_ms) = (self.config.election_ms, limits.disk_timeout_ms);
@@ -123,6 +133,16 @@ impl Core {
     pub(super) fn has_stalled_disk(&self, id: u64) -> bool {
         self.report_of(id)
             .is_some_and(|it| is_stalled(it.disk_wait_ms, self.config.election_ms))
+    }
+
+    /// Returns whether every quorum of the other voters includes one with a stalled disk.
+    pub(super) fn depends_on_stalled_disk_without(&self, id: u64) -> bool {
+        let others = self.raft.membership().voters.iter().filter(|it| it.0 != id);
+        let stalled = others
+            .clone()
+            .filter(|it| self.has_stalled_disk(it.0))
+            .count();
+        stalled > 0 && 2 * stalled >= others.count()
     }
 
     /// Returns whether a member's disk is known to be good enough for a leader.

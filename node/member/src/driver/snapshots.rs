@@ -22,10 +22,11 @@ use crate::driver::{Driver, Ended};
 use crate::reply::Reply;
 use crate::transport::SnapshotTurn;
 use prometheus::IntGauge;
-use quorate_base::env::threads::{spawn, wait};
+use quorate_base::env::threads::{spawn, wait_for};
 use quorate_kv as kv;
 use quorate_raft::{EntryId, LogIndex, MemberId, SnapshotMeta, SnapshotWanted, Term, mark};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A snapshot whose state takes the place of ours. Dropping it waits for the thread that does so.
@@ -269,8 +270,15 @@ impl Driver {
 
     /// Hands a job to the disk thread and waits until it is done.
     pub fn on_disk(&self, job: impl FnOnce(Reply<()>) -> DiskJob) -> Result<(), Ended> {
-        let (told, done) = Reply::channel();
+        let (told, mut done) = Reply::channel();
         self.disk.push(job(told));
-        wait(done).map_err(|_| Ended::Failed("the disk thread has failed".to_owned()))
+        loop {
+            if let Some(done) = wait_for(&mut done, Duration::from_secs(1)) {
+                return done.map_err(|_| Ended::Failed("the disk thread has failed".to_owned()));
+            }
+            // A restart would find no more space, so the watchdog must not end this wait.
+            let ticks = u64::from(self.disk.lacks_room());
+            self.shared.ticks.fetch_add(ticks, Ordering::Relaxed);
+        }
     }
 }

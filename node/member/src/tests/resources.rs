@@ -1,7 +1,7 @@
 //! Tests members whose disks stall, and members with different memory limits.
 
 use super::cluster::TestCluster;
-use crate::{Limits, Role};
+use crate::{AdminError, Limits, Role};
 
 fn with_limits(limits: Limits) -> TestCluster {
     let mut cluster = TestCluster::of_static(3);
@@ -51,6 +51,12 @@ fn f16_a_stalled_leader_hands_over_and_keeps_serving() {
     cluster.wait_for("only the stalled member to be allowed to stop", || {
         (0..3).all(|slot| can_stop(slot) == (slot == stalled))
     });
+    let healthy = (0..3)
+        .find(|it| ![stalled, cluster.await_leader()].contains(it))
+        .unwrap();
+    let removal = cluster.block_on(leader.member_remove(cluster.id(healthy), None));
+    assert_eq!(removal.unwrap_err(), AdminError::Unhealthy);
+    assert!(cluster.try_put(healthy, "after", "x"));
     cluster.gate(stalled).open();
     cluster.wait_long_for("the recovery", || (0..3).all(can_stop));
 }

@@ -397,6 +397,10 @@ async fn send_payload(
         Payload::Endless(mut pieces) => {
             let mut transfer = Transfer::new(unsent);
             while let Some(Some(piece)) = while_open(stream, pieces.next()).await {
+                let Ok(piece) = piece else {
+                    stream.send_reset(Reason::INTERNAL_ERROR);
+                    return Ok(());
+                };
                 send_patiently(stream, &mut transfer, piece).await?;
             }
         }
@@ -517,8 +521,10 @@ pub async fn http1_with<S, F>(
     let _ = connection.await;
 }
 
-fn data_frame(piece: Bytes) -> Result<Frame<Bytes>, Infallible> {
-    Ok(Frame::data(piece))
+fn data_frame(piece: Result<Bytes, Status>) -> io::Result<Frame<Bytes>> {
+    piece
+        .map(Frame::data)
+        .map_err(|status| io::Error::other(status.message))
 }
 
 #[cfg(test)]

@@ -242,6 +242,16 @@ async fn answer_in_pieces(
     Ok(status.code)
 }
 
+async fn send_revision(
+    connection: &Connection,
+    stream: &mut SendStream<Bytes>,
+    outline: Answer,
+    transfer: &mut Transfer,
+) -> Result<(), Status> {
+    let pieces = pieces::protobuf(&connection.client, Shape::Watch, outline).await?;
+    send_pieces(connection, stream, pieces, Some(transfer)).await
+}
+
 /// Sends the pieces of one frame. A watch brings its `transfer`, and has no minimum rate.
 async fn send_pieces(
     connection: &Connection,
@@ -333,11 +343,7 @@ async fn respond_to(
         let frames = match while_open(&mut stream, answers.try_next()).await {
             Some(Ok(Some(outline))) if outline.is_outline() => {
                 method.counters.sent.inc();
-                let sent = async {
-                    let pieces =
-                        pieces::protobuf(&connection.client, Shape::Watch, outline).await?;
-                    send_pieces(connection, &mut stream, pieces, Some(&mut transfer)).await
-                };
+                let sent = send_revision(connection, &mut stream, outline, &mut transfer);
                 match Box::pin(sent).await {
                     Ok(()) => continue,
                     Err(status) => break status,

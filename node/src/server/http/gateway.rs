@@ -151,7 +151,8 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     metadata.extend(websocket::token(head).map(|token| (header::AUTHORIZATION, token)));
     let call = |messages| {
         let lines = stream::once(lines(connection, method, metadata, messages)).try_flatten();
-        reply::until_error(lines.boxed(), error_line)
+        // A message that lacks its last part is never delivered.
+        reply::until_error(lines.boxed(), error_line).filter_map(|part| ready(part.ok()))
     };
     websocket::serve(head, call).await
 }

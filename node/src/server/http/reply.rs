@@ -19,8 +19,8 @@ use std::task::{Poll, Wake, Waker};
 /// The body of an answer.
 pub enum Payload {
     Whole(Bytes),
-    /// Each piece is sent as soon as it is there.
-    Endless(BoxStream<'static, Bytes>),
+    /// Each piece is sent as soon as it is there. An error aborts the response.
+    Endless(BoxStream<'static, Result<Bytes, Status>>),
 }
 
 impl Payload {
@@ -33,22 +33,22 @@ impl Payload {
     }
 }
 
-/// An error in the middle of a line is not shown, because its text would complete that line. An
-/// `EventSource` would then resume after a revision that it has only partly received.
+/// An error in the middle of a line is returned instead, because its text would complete that line.
+/// An `EventSource` would then resume after a revision that it has only partly received.
 pub fn until_error(
     pieces: BoxStream<'_, Result<Bytes, Status>>,
     shown: fn(&Status) -> String,
-) -> impl Stream<Item = Bytes> {
+) -> impl Stream<Item = Result<Bytes, Status>> {
     stream::unfold(
         (Some(pieces), false),
         move |(mut rest, is_open)| async move {
             match rest.as_mut()?.next().await? {
                 Ok(piece) => {
                     let is_open = piece.last().map_or(is_open, |byte| *byte != b'\n');
-                    Some((piece, (rest, is_open)))
+                    Some((Ok(piece), (rest, is_open)))
                 }
-                Err(_) if is_open => None,
-                Err(status) => Some((shown(&status).into(), (None, false))),
+                Err(status) if is_open => Some((Err(status), (None, false))),
+                Err(status) => Some((Ok(shown(&status).into()), (None, false))),
             }
         },
     )

@@ -18,6 +18,8 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 const KEYS: i64 = 300;
+/// The revision that deletes the keys.
+const DELETION: i64 = KEYS + 2;
 /// The keys from "k" to "l", in the JSON of the gateway.
 const ALL: &str = r#""key":"aw==","range_end":"bA==""#;
 
@@ -108,6 +110,19 @@ fn txn(requests: Vec<request_op::Request>) -> pb::TxnRequest {
     }
 }
 
+fn watch(fragment: bool) -> Bytes {
+    let create = pb::WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        start_revision: DELETION,
+        prev_kv: true,
+        fragment,
+        ..Default::default()
+    };
+    let request_union = Some(watch_request::RequestUnion::CreateRequest(create));
+    encode(&pb::WatchRequest { request_union }).unwrap()
+}
+
 /// Lists, deletes and watches the keys through every protocol.
 async fn responses(served: &Served) -> Vec<(&'static str, Vec<u8>)> {
     let (key, range_end) = (Bytes::from("k"), Bytes::from("l"));
@@ -129,22 +144,8 @@ async fn responses(served: &Served) -> Vec<(&'static str, Vec<u8>)> {
         request_op::Request::RequestDeleteRange(delete),
         request_op::Request::RequestRange(range(0, 0)),
     ]);
-    let start_revision = KEYS + 2;
-    let watch = |fragment| {
-        let create = pb::WatchCreateRequest {
-            key: key.clone(),
-            range_end: range_end.clone(),
-            start_revision,
-            prev_kv: true,
-            fragment,
-            ..Default::default()
-        };
-        let request_union = Some(watch_request::RequestUnion::CreateRequest(create));
-        encode(&pb::WatchRequest { request_union }).unwrap()
-    };
-    let json_watch = format!(
-        r#"{{"create_request":{{{ALL},"prev_kv":true,"start_revision":{start_revision}}}}}"#
-    );
+    let json_watch =
+        format!(r#"{{"create_request":{{{ALL},"prev_kv":true,"start_revision":{DELETION}}}}}"#);
     let two_lists = format!(
         r#"{{"success":[{{"request_range":{{{ALL}}}}},{{"request_range":{{{ALL},"limit":99}}}}]}}"#
     );
@@ -200,13 +201,13 @@ async fn a_response_in_pieces_has_the_bytes_of_the_whole_response() {
 }
 
 #[tokio::test]
-async fn an_error_never_completes_a_line_that_was_partly_sent() {
-    for (sent, expected) in [
-        ("data: {}\n\n", "data: {}\n\nerror"),
-        ("data: {", "data: {"),
+async fn an_error_aborts_a_response_whose_line_was_partly_sent() {
+    for (sent, end) in [
+        ("data: {}\n\n", Ok("error".into())),
+        ("data: {", Err(errors::STOPPED)),
     ] {
         let pieces = stream::iter([Ok(sent.into()), Err(errors::STOPPED)]).boxed();
-        let all: Vec<Bytes> = until_error(pieces, |_| "error".to_owned()).collect().await;
-        assert_eq!(all.concat(), expected.as_bytes());
+        let all: Vec<_> = until_error(pieces, |_| "error".to_owned()).collect().await;
+        assert_eq!(all, [Ok(sent.into()), end]);
     }
 }

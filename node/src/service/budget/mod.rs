@@ -31,7 +31,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
 /// How long somebody waits for room before being told that there is none.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a waiting request checks whether a stalled transfer can be evicted.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 /// The bytes that a connection may always hold, unless the budget itself is tiny.

@@ -44,7 +44,8 @@ impl Service {
         let why = if is_start && matches!(compaction, AutoCompaction::Revision { .. }) {
             "quorate: a move raises the revision of this cluster, so compaction by revision would \
              discard all its history: set the auto-compaction mode to periodic"
-        } else if bytes > 0 && self.shortage_for(bytes).is_some() {
+        } else if bytes > 0 && (self.is_memory_nearly_full() || self.shortage_for(bytes).is_some())
+        {
             "quorate: the keyspace does not fit into the quota, the disk or the memory of this \
              cluster: free space, or choose another cluster"
         } else {

@@ -12,6 +12,7 @@ use super::types::{NO_WATCHER, SharedEvent, Watch, WatchPayload, WatchResponse};
 use crate::service::budget::{Held, Share};
 use crate::service::call::{Call, Client, Service};
 use crate::service::errors::{self, Code, Status};
+use crate::service::keyspace::Prepaid;
 use crate::service::keyspace::{Scope, check_stream};
 use crate::service::permissions::Request;
 use crate::service::response::{List, Lists, PIECE_BYTES, Source};
@@ -247,6 +248,7 @@ impl WatchStream {
             Ok(Replayed::Large(large)) => {
                 service.metrics.server.events.inc_by(large.count as u64);
                 let scope = self.scope.get().cloned().unwrap_or_default();
+                scope.charge_response(large.bytes as u64, Prepaid::default());
                 let source = Source::Events(large.events, watch);
                 lists
                     .lists

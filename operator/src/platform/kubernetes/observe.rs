@@ -78,7 +78,7 @@ impl Kubernetes {
         let auth = self.read_auth(&cluster.spec, &membership).await;
         let restore = self.read_restore(&cluster, &record).await;
         let mut live = LiveObjects::new(names, set, &claims, &pods, secrets.ok(), now_s);
-        let voters = voters(&membership, &stored);
+        let voters = (voters(&membership, &stored), stalled(&nodes));
         let mut objects_due = self
             .compare(&cluster, &mut live, (&record, voters, &tls.0), &pods)
             .await;
@@ -310,7 +310,7 @@ impl Kubernetes {
         &mut self,
         cluster: &KvCluster,
         live: &mut LiveObjects,
-        (record, voters, tls): (&Record, u32, &TlsSpec),
+        (record, (voters, stalled), tls): (&Record, (u32, u32), &TlsSpec),
         pods: &Pods,
     ) -> Seen<Vec<String>> {
         if cluster.metadata.deletion_timestamp.is_some() {
@@ -331,6 +331,7 @@ impl Kubernetes {
             spec: &cluster.spec,
             epoch: record.epoch_due(),
             voters,
+            stalled,
             restarted_at: restarted_at.map(String::as_str),
             exists: record.is_bootstrapped(),
         };
@@ -504,6 +505,11 @@ fn encryption(
         now_s,
     };
     Encryption::Offered(Seen::Known(tls::view(secrets, &around)))
+}
+
+fn stalled(nodes: &BTreeMap<Slot, Seen<NodeView>>) -> u32 {
+    let known = nodes.values().filter_map(Seen::known);
+    known.map(|node| u32::from(node.is_disk_stalled)).sum()
 }
 
 /// Voters as of now, or as last published.

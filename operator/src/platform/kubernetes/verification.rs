@@ -45,6 +45,7 @@ impl Kubernetes {
             spec: &cluster.spec,
             epoch: record.epoch_due(),
             voters: 0,
+            stalled: 0,
             restarted_at: None,
             exists: true,
         };

@@ -37,6 +37,7 @@ fn yaml(cluster: &KvCluster, voters: u32) -> String {
         spec: &cluster.spec,
         epoch: 1,
         voters,
+        stalled: 0,
         restarted_at: None,
         exists: true,
     };
@@ -136,6 +137,7 @@ fn fields_that_do_not_concern_pods_leave_the_template_alone() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
+            stalled: 0,
             restarted_at: None,
             exists: true,
         };
@@ -192,6 +194,7 @@ fn budget_is_the_quorum_of_the_larger_of_current_and_wanted_size() {
             spec: &cluster.spec,
             epoch: 1,
             voters,
+            stalled: 0,
             restarted_at: None,
             exists: true,
         };
@@ -222,6 +225,7 @@ fn the_pod_keeps_to_the_restricted_profile() {
         spec: &cluster.spec,
         epoch: 1,
         voters: 0,
+        stalled: 0,
         restarted_at: None,
         exists: true,
     };
@@ -259,6 +263,7 @@ fn rendered(spec: &serde_json::Value, names: &Names) -> (Value, BTreeMap<String,
         spec: &cluster.spec,
         epoch: 1,
         voters: 3,
+        stalled: 0,
         restarted_at: None,
         exists: true,
     };
@@ -282,6 +287,22 @@ fn pods_start_in_parallel_and_liveness_needs_no_quorum() {
     // A pod that stops sleeps and hands over; it calls nobody (H31).
     let hook = &container["lifecycle"]["preStop"];
     assert_eq!(hook, &json!({"sleep": {"seconds": 2}}));
+}
+
+#[test]
+fn a_member_with_a_stalled_disk_does_not_count_toward_the_disruption_budget() {
+    let inputs = Inputs {
+        names: &names(),
+        spec: &cluster(&json!({"replicas": 3})).spec,
+        epoch: 1,
+        voters: 3,
+        stalled: 1,
+        restarted_at: None,
+        exists: true,
+    };
+    let mut objects = render(&inputs).expect("rendered").into_iter();
+    let budget = objects.find(|it| it.id == "poddisruptionbudget/orders");
+    assert_eq!(budget.unwrap().body.unwrap()["spec"]["minAvailable"], 3);
 }
 
 #[test]

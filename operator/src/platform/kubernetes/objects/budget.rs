@@ -21,7 +21,7 @@ pub(super) fn render(inputs: &Inputs) -> Result<Object, String> {
     }
     let target = u32::try_from(inputs.spec.replicas).unwrap_or(0);
     let size = inputs.voters.max(target);
-    let needed = size / 2 + 1;
+    let needed = size / 2 + 1 + inputs.stalled;
     let mut selector = names.selector();
     selector.insert(LABEL_ROLE.to_owned(), "voter".to_owned());
     let policy = match wanted.unhealthy_pod_eviction_policy {

@@ -45,6 +45,8 @@ pub struct Inputs<'a> {
     pub epoch: u64,
     /// Voters as last seen; for the disruption budget.
     pub voters: u32,
+    /// Members whose disks are stalled. Their pods can be ready, but they make no write durable.
+    pub stalled: u32,
     /// When a human last asked for all pods to be restarted.
     pub restarted_at: Option<&'a str>,
     /// The cluster has been created, so it needs no access to the source of a restore.
