@@ -17,7 +17,15 @@ pub fn start(handle: Handle, disk_timeout_ms: u64) -> std::io::Result<Background
         let ticks = handle.ticks();
         let is_stuck = ticks == last && ticks != 0;
         (last, stuck_s) = (ticks, if is_stuck { stuck_s + 1 } else { 0 });
-        if stuck_s >= disk_timeout_ms / 1000 + GRACE_S {
+        let has_given_up = ticks == Handle::DISK_HAS_HUNG;
+        if stuck_s
+            >= GRACE_S
+                + if has_given_up {
+                    0
+                } else {
+                    disk_timeout_ms / 1000
+                }
+        {
             std::process::exit(1);
         }
         (disk_timeout_ms > 0).then_some(Duration::from_secs(1))

@@ -1,6 +1,7 @@
 //! Estimates the memory that the state takes, and how much a command may add to it.
 //!
-//! The sizes were measured with the allocator that ships. `docs/sizing.md` has the method.
+//! The sizes include the overhead of the allocator that ships. `docs/sizing.md` compares them with
+//! measurements.
 
 use super::command::Op;
 use super::keyspace::{KeyspaceOp, MoveStep};

@@ -30,6 +30,9 @@ pub struct Handle {
 }
 
 impl Handle {
+    /// The value of [`Handle::ticks`] after the disk timeout has stopped the member.
+    pub const DISK_HAS_HUNG: u64 = u64::MAX;
+
     /// Proposes a change of this member's own; see [`Handle::propose_as`].
     pub async fn propose(&self, op: kv::Op) -> Result<kv::Applied, RequestError> {
         self.propose_as(&Caller::NODE, None, op).await

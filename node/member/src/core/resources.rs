@@ -17,8 +17,10 @@ pub struct ResourceWatch {
     policy: Policy,
     /// The last report of each member, including this one, and when it arrived.
     reports: BTreeMap<u64, (u64, ResourceReport)>,
-    /// When the disk last lacked space. Waiting for space is not a fault of the disk.
-    lacked_space_ms: u64,
+    /// When the disk was last observed.
+    observed_ms: u64,
+    /// Until when a wait was not the disk's fault, because it lacked space or nothing was running.
+    excused_ms: u64,
     /// No leadership transfer starts before this time.
     hand_over_ms: u64,
     pub published: Resources,
@@ -52,7 +54,8 @@ impl Core {
 
     /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
     pub fn watch_resources(&mut self, is_short: bool, lacks_space: bool) -> Option<u64> {
-        let (now_ms, limits) = (self.time.ms(), self.config.limits);
+        let (now_ms, limits, election_ms) =
+            (self.time.ms(), self.config.limits, self.config.election_ms);
         let (synced, writable) = (self.store.log().synced().index, self.writable_index());
         let cannot_apply = is_short && self.store.log().is_over_limit();
         let has_old_leader = self
@@ -62,14 +65,15 @@ impl Core {
         let watch = &mut self.resources;
         // A revision log without space waits too, but the member stays useful until memory is full.
         let has_work = synced < writable && !self.exchanging && (!is_short || cannot_apply);
-        watch.waits.observe_history(synced, has_work, now_ms);
-        if lacks_space || cannot_apply {
-            watch.lacked_space_ms = now_ms;
-        }
-        let hung_ms = watch
+        // The process can be paused, and can be much older than its member.
+        let is_resumed = now_ms - std::mem::replace(&mut watch.observed_ms, now_ms) > election_ms;
+        watch
             .waits
-            .hung_ms(now_ms)
-            .min(now_ms - watch.lacked_space_ms);
+            .observe_history(synced, has_work && !is_resumed, now_ms);
+        if lacks_space || cannot_apply || is_resumed {
+            watch.excused_ms = now_ms;
+        }
+        let hung_ms = watch.waits.hung_ms(now_ms).min(now_ms - watch.excused_ms);
         let buffered = watch
             .waits
             .unsynced_bytes()
@@ -92,11 +96,10 @@ impl Core {
             },
             others_wait_ms: self.others_wait_ms(),
         };
-        let (election_ms, timeout_ms) = (self.config.election_ms, limits.disk_timeout_ms);
-        let decision = self
-            .resources
-            .policy
-            .decide(seen, election_ms, timeout_ms, now_ms);
+        let decision =
+            self.resources
+                .policy
+                .decide(seen, election_ms, limits.disk_timeout_ms, now_ms);
         if self.leads() && (decision.hands_over || is_short) {
             self.hand_over_for_disk(report);
         }

@@ -56,6 +56,7 @@ use crate::driver::shared::Shared;
 use crate::driver::snapshots::Exchange;
 use crate::driver::transfers::Transfers;
 use crate::driver::turns::{Runner, Turning};
+use crate::handle::Handle;
 use crate::metrics::{ApplyTimes, Metrics};
 use crate::reply::Reply;
 use crate::transport::Transport;
@@ -308,6 +309,14 @@ impl Driver {
             return Ok(());
         };
         mark!("driver: ends for a disk that hangs");
+        // Stopping can wait for the same disk, and then the watchdog ends the process.
+        self.shared
+            .ticks
+            .store(Handle::DISK_HAS_HUNG, Ordering::Relaxed);
+        tracing::error!(
+            hung_ms,
+            "exiting: the disk has completed no write within --disk-timeout"
+        );
         Err(Ended::Failed(format!(
             "a write has not been synced for {hung_ms} ms, which exceeds --disk-timeout: the disk \
              is not responding. Replace the disk, then restart the member"
