@@ -161,8 +161,12 @@ impl TestCluster {
             .with_ansi(false)
             .try_init();
         let root = tempfile::tempdir().unwrap();
+        // On a shared address, another test could take the port of a member that is down.
+        static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
+        let [.., high, low] = CLUSTERS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        let address = SocketAddr::from(([127, 1, high, low], 0));
         let listeners: Vec<Box<dyn Listener>> = (0..len)
-            .map(|_| RealNetwork.listen(([127, 0, 0, 1], 0).into()).unwrap())
+            .map(|_| RealNetwork.listen(address).unwrap())
             .collect();
         let addresses: Vec<SocketAddr> = listeners
             .iter()
