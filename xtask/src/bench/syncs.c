@@ -18,6 +18,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+// The benchmark defines this as the path of a server.
+#ifndef PROGRAM
+#define PROGRAM "quorate"
+#endif
+
 // Each thread delays one call at a time.
 enum { THREADS = 8, STEP_MS = 10 };
 
