@@ -40,6 +40,7 @@ impl From<NodeConfig> for NodeOptions {
 impl NodeOptions {
     pub(crate) fn limits(&self) -> Limits {
         let memory_bytes = self.memory_limit.or_else(memory_limit).unwrap_or(u64::MAX);
+        tracing::info!(memory_bytes, "deriving the budgets from this memory limit");
         if memory_bytes < Limits::MEMORY_BYTES_MIN {
             tracing::warn!(
                 memory_bytes,

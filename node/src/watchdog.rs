@@ -1,6 +1,6 @@
 //! Ends the process if the member's event loop is stuck, or cannot end, because its disk hangs.
 //!
-//! The loop normally notices that by itself. This thread covers a loop that waits for a read, and
+//! The loop normally notices that. This thread covers a loop that waits for a read, and
 //! a shutdown that waits for a sync. It logs nothing, because the log may be on the same disk.
 
 use quorate_member::{BackgroundThread, Handle};

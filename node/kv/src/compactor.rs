@@ -99,6 +99,16 @@ impl Compactor {
         state.responses_from = std::mem::replace(&mut self.compacted_before, state.compacted);
     }
 
+    /// Pauses or resumes the rewriting of segments. The index is pruned either way.
+    pub fn pause_rewrites(&mut self, is_paused: bool) {
+        self.log.pause(is_paused);
+    }
+
+    /// Returns whether there was a segment to rewrite when a step last looked for one.
+    pub fn has_rewrites(&self) -> bool {
+        self.log.has_work()
+    }
+
     /// Returns the progress since the previous call and resets it.
     pub fn take_progress(&mut self) -> Progress {
         std::mem::take(&mut self.progress)

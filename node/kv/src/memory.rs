@@ -1,7 +1,6 @@
 //! Estimates the memory that the state takes, and how much a command may add to it.
 //!
-//! The sizes include the overhead of the allocator that ships. `docs/sizing.md` compares them with
-//! measurements.
+//! The sizes include the overhead of the allocator that ships.
 
 use super::command::Op;
 use super::keyspace::{KeyspaceOp, MoveStep};

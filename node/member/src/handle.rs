@@ -139,6 +139,12 @@ impl Handle {
         &self.shared.volume
     }
 
+    /// Returns how long background work must rest after a step that has processed `bytes`, so that
+    /// it does not delay writes. All such work on this member shares one budget.
+    pub fn rest_after(&self, took: std::time::Duration, bytes: u64) -> std::time::Duration {
+        self.shared.rest_after(took, bytes)
+    }
+
     /// Returns the hold on records that are not archived yet, if continuous backup is enabled.
     pub fn backup_hold(&self) -> Option<&Arc<Hold>> {
         self.shared.backup_hold.as_ref()

@@ -328,6 +328,8 @@ pub struct Resources {
     pub stalled: Vec<u64>,
     /// Whether this member sends its clients to the others, because its disk is stalled.
     pub sheds_clients: bool,
+    /// Whether the leader gives turns to rewrite segments, and it is not this member's turn.
+    pub awaits_turn: bool,
 }
 
 /// The feature level of the cluster and the versions of its members, as one member knows them.

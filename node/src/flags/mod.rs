@@ -128,16 +128,17 @@ pub fn parse(
     env: &BTreeMap<String, String>,
 ) -> Result<Request, UsageError> {
     Ok(match parse_options(called_as, args, env)? {
-        // A setting that is added to the options must be reported here if it is dropped.
-        ControlFlow::Continue((options, mut log)) => {
+        // A setting that is added to the options must be rejected here, because it is dropped.
+        ControlFlow::Continue((options, log)) => {
             let NodeOptions {
                 config,
                 memory_limit,
                 disk_timeout_ms,
             } = options;
             if memory_limit.is_some() || disk_timeout_ms != Limits::DISK_TIMEOUT_MS {
-                let warning = "--memory-limit and --disk-timeout have no effect in this program";
-                log.warnings.push(warning.to_owned());
+                let message = "this program does not support --memory-limit and --disk-timeout. \
+                               Remove them, or make it call `parse_options`";
+                return Err(UsageError::unknown(message.to_owned()));
             }
             Request::Run(Box::new(config), log)
         }

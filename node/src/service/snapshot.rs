@@ -17,16 +17,14 @@ use tokio::sync::OwnedSemaphorePermit;
 const DURABLE_INTERVAL: Duration = Duration::from_millis(10);
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Beside writes, the rest after a piece is so many times as long as making and sending it took.
-const REST_FACTOR: u32 = 5;
-/// A slow client is no burden, and is not made much slower.
-const REST_MAX: Duration = Duration::from_millis(100);
+/// Only this much of the time for a piece counts as work, because a slow client is no burden.
+const WORK_MAX: Duration = Duration::from_millis(20);
 
 /// A snapshot under way. It keeps its segments on the disk until it is dropped.
 pub struct Download {
     archive: Archive,
     began_ns: u64,
-    /// When the last piece was begun, and how far the log was committed then.
+    /// When the last piece was begun, and its size.
     last: Option<(u64, u64)>,
     _turn: OwnedSemaphorePermit,
 }
@@ -69,15 +67,17 @@ impl Download {
     /// The next piece of the file, and the rest.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
         let (service, clock) = (&client.service, &client.service.clock);
-        let commit = service.member().commit;
-        if let Some((last_ns, _)) = self.last.filter(|(_, before)| *before < commit) {
+        if let Some((last_ns, bytes)) = self.last {
             let took = Duration::from_nanos(clock.monotonic_ns() - last_ns);
-            clock.timer((took * REST_FACTOR).min(REST_MAX)).await;
+            let rest = service.handle.rest_after(took.min(WORK_MAX), bytes);
+            if !rest.is_zero() {
+                clock.timer(rest).await;
+            }
         }
-        self.last = Some((clock.monotonic_ns(), commit));
-        let began_ns = self.began_ns;
+        let (began_ns, now_ns) = (self.began_ns, clock.monotonic_ns());
         let read = move || {
             let piece = self.archive.next_piece().map_err(kv::Error::from)?;
+            self.last = piece.as_ref().map(|piece| (now_ns, piece.len() as u64));
             Ok(piece.map(|piece| (piece, self)))
         };
         let next = client.offload(read).await?;

@@ -30,7 +30,7 @@ fn heading(table: Table) -> &'static str {
         Table::Failover => "Median write gap when the leader stops",
         Table::Trials => "CPU per event or request",
         Table::Disk => "p99 latency of a client with all endpoints",
-        Table::Expiry | Table::Size => "Time to complete",
+        Table::Expiry | Table::Size | Table::Background => "Time to complete",
     }
 }
 

@@ -29,6 +29,7 @@ fn columns(table: Table) -> &'static [&'static str] {
             "Ratio",
         ],
         Table::Disk => &["Failures", "p99 (ms)", "Healthy p99 (ms)"],
+        Table::Background => &["Time (s)", "p99 of puts (ms)", "Usual p99 (ms)"],
         Table::Size => &[
             "Keys",
             "Time (s)",

@@ -12,6 +12,7 @@ pub enum Table {
     Expiry,
     Disk,
     Size,
+    Background,
 }
 
 /// The published result of one workload.

@@ -2,6 +2,7 @@
 //
 // A seccomp filter reports fsync and fdatasync to a child process, which lets each call continue
 // when it has waited long enough. The file is read again during the wait, so a stall can be ended.
+// If BYTES_PER_US is not 0, the syncs in DATA_DIR also wait for a modeled disk of that bandwidth.
 // Unlike a preloaded library, this also works for Go programs and static binaries.
 
 #define _GNU_SOURCE
@@ -16,17 +17,22 @@
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 // The benchmark defines this as the path of a server.
 #ifndef PROGRAM
 #define PROGRAM "quorate"
 #endif
+#ifndef BYTES_PER_US
+#define BYTES_PER_US 0
+#endif
 
 // Each thread delays one call at a time.
-enum { THREADS = 8, STEP_MS = 10 };
+enum { THREADS = 8, STEP_MS = 10, LATENCY_US = 1000, THREAD_IDS = 1 << 22 };
 
 static int listener;
+static const char *data_dir = "";
 static char delay_path[4096];
 
 static long delay_ms(void) {
@@ -39,12 +45,44 @@ static long delay_ms(void) {
     return ms;
 }
 
+// Returns how many bytes a thread has written to files since the previous call.
+static long newly_written(unsigned thread) {
+    static long written[THREAD_IDS];
+    char path[64];
+    long before = written[thread];
+    snprintf(path, sizeof path, "/proc/%u/task/%u/io", thread, thread);
+    FILE *file = fopen(path, "r");
+    if (file == NULL) return 0;
+    if (fscanf(file, "rchar: %*d wchar: %ld", &written[thread]) != 1) written[thread] = before;
+    fclose(file);
+    return written[thread] > before ? written[thread] - before : 0;
+}
+
+// Waits until a disk with one queue has written what this thread and the threads before it wrote.
+static void wait_for_disk(unsigned thread, int descriptor, long bytes_per_us) {
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static long idle_us;
+    char link[64], path[4096] = {0};
+    long bytes = newly_written(thread);
+    snprintf(link, sizeof link, "/proc/%u/fd/%d", thread, descriptor);
+    if (readlink(link, path, sizeof path - 1) < 0 || strstr(path, data_dir) != path) return;
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    long now_us = now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    pthread_mutex_lock(&lock);
+    idle_us = (idle_us > now_us ? idle_us : now_us) + bytes / bytes_per_us;
+    long queued_us = idle_us - now_us;
+    pthread_mutex_unlock(&lock);
+    usleep(queued_us + LATENCY_US);
+}
+
 static void *supervise(void *unused) {
     for (;;) {
         struct seccomp_notif call = {0};
         // These calls fail if the waiting thread was interrupted. It then repeats its sync.
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) continue;
         for (long waited_ms = 0; waited_ms < delay_ms(); waited_ms += STEP_MS) usleep(1000 * STEP_MS);
+        if (BYTES_PER_US > 0) wait_for_disk(call.pid, call.data.args[0], BYTES_PER_US);
         struct seccomp_notif_resp go_on = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
         ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &go_on);
     }
@@ -53,9 +91,9 @@ static void *supervise(void *unused) {
 
 int main(int argc, char **argv) {
     for (int at = 1; at < argc; at++) {
-        if (strncmp(argv[at], "--data-dir=", 11) == 0)
-            snprintf(delay_path, sizeof delay_path, "%s.delay", argv[at] + 11);
+        if (strncmp(argv[at], "--data-dir=", 11) == 0) data_dir = argv[at] + 11;
     }
+    snprintf(delay_path, sizeof delay_path, "%s.delay", data_dir);
     struct sock_filter rules[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fsync, 2, 0),

@@ -16,9 +16,6 @@ use std::time::Duration;
 
 const PUT_ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// While clients write, the pause after a part is this many times as long as building it took.
-const REST_FACTOR: u32 = 5;
-const REST_MAX: Duration = Duration::from_secs(1);
 /// How often a base checks whether the logs have reached it. The pause doubles, up to a minute in
 /// total.
 const LOG_WAITS: u32 = 10;
@@ -107,7 +104,7 @@ fn upload_parts(
     let (mut file, base) = take(shared, archive)?;
     let (mut parts, mut part) = (0, Vec::new());
     loop {
-        let (began_ns, commit) = (shared.clock.monotonic_ns(), shared.handle.status().commit);
+        let began_ns = shared.clock.monotonic_ns();
         part.clear();
         while part.len() < shared.tuning.part_bytes
             && let Some(piece) = file.next_piece()?
@@ -135,9 +132,7 @@ fn upload_parts(
             let why = "the member's disk is nearly full, so the snapshot was discarded. Enlarge it";
             return Err(Error::Member(why.to_owned()));
         }
-        if shared.handle.status().commit > commit {
-            sleep((took * REST_FACTOR).min(REST_MAX));
-        }
+        sleep(shared.handle.rest_after(took, part.len() as u64));
     }
 }
 

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_looks_slower_than_its_peers_only_briefly_keeps_its_duties() {
+    fn a_member_that_is_slow_only_briefly_keeps_its_duties() {
         let others = |ms: u64| Some(if ms.is_multiple_of(2000) { 0 } else { ms });
         assert_eq!(seconds(10, others), [None, None, Some(60)]);
     }

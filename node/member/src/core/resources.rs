@@ -1,4 +1,5 @@
-//! Exchanges the state of the disk and the memory limit with the peers, and acts on both.
+//! Exchanges the state of the disk, the memory limit and the turn to rewrite segments with the
+//! peers, and acts on them.
 
 use crate::core::Core;
 use crate::core::disk_health::{Observation, Policy, Waits, is_stalled};
@@ -7,7 +8,8 @@ use crate::types::Resources;
 use quorate_raft::{MemberId, mark};
 use std::collections::BTreeMap;
 
-/// These two are numbers of election timeouts.
+/// These are numbers of election timeouts.
+const TURN_ELECTIONS: u64 = 10;
 const REPORT_ELECTIONS: u64 = 3;
 const HAND_OVER_ELECTIONS: u64 = 2;
 
@@ -23,7 +25,28 @@ pub struct ResourceWatch {
     excused_ms: u64,
     /// No leadership transfer starts before this time.
     hand_over_ms: u64,
+    /// The member to which this leader has given the turn to rewrite segments, and until when.
+    turn: Option<(u64, u64)>,
+    wants_turn: bool,
     pub published: Resources,
+}
+
+/// Returns who may rewrite segments, and until when. `waiting` is in ascending order.
+///
+/// A quorum hides one busy disk, but not several. The turn passes on when it expires or is no
+/// longer wanted.
+fn next_turn(
+    turn: Option<(u64, u64)>,
+    waiting: &[u64],
+    turn_ms: u64,
+    now_ms: u64,
+) -> Option<(u64, u64)> {
+    let (holder, until_ms) = turn.unwrap_or_default();
+    if now_ms < until_ms && waiting.contains(&holder) {
+        return turn;
+    }
+    let next = waiting.iter().find(|id| **id > holder).or(waiting.first());
+    next.map(|id| (*id, now_ms + turn_ms))
 }
 
 impl Core {
@@ -50,6 +73,16 @@ impl Core {
                 .leader()
                 .is_some_and(|it| self.speaks_protocol_6(it.0));
         self.raft.set_receipts(is_on, &mut self.out);
+    }
+
+    /// Asks for a turn to rewrite segments or returns it. A leader also passes the turn on.
+    pub fn take_turns(&mut self, wants_turn: bool) {
+        let is_waiting =
+            |id: &u64| self.leads() && self.report_of(*id).is_some_and(|it| it.wants_turn);
+        let waiting = Vec::from_iter(self.resources.reports.keys().copied().filter(is_waiting));
+        let turn_ms = TURN_ELECTIONS * self.config.election_ms;
+        self.resources.turn = next_turn(self.resources.turn, &waiting, turn_ms, self.time.ms());
+        self.resources.wants_turn = wants_turn;
     }
 
     /// Runs once per tick. Returns how long the disk has hung, if the member must exit for that.
@@ -83,8 +116,14 @@ impl Core {
             is_disk_short: is_short,
             memory_bytes: limits.memory_bytes,
             state_bytes: limits.state_bytes,
+            wants_turn: watch.wants_turn,
+            rewriter: watch.turn.map_or(0, |(id, _)| id),
         };
+        let before = self.report_of(self.id()).unwrap_or_default();
         self.hear_resources(self.id(), report);
+        if (before.wants_turn, before.rewriter) != (report.wants_turn, report.rewriter) {
+            self.share_resources();
+        }
         let seen = Observation {
             wait_ms: report.disk_wait_ms,
             hung_ms,
@@ -171,7 +210,12 @@ impl Core {
         let smallest = reports
             .iter()
             .min_by_key(|(id, (_, it))| (it.state_bytes, **id != us));
+        // Without a leader that gives turns, every member rewrites whenever it needs to.
+        let leader = self.raft.leader().map(|it| it.0);
+        let leader = leader.filter(|id| *id == us || self.speaks_protocol_6(*id));
+        let of_leader = leader.and_then(|id| self.report_of(id));
         let now = Resources {
+            awaits_turn: of_leader.is_some_and(|it| it.rewriter != us),
             smallest: smallest.map(|(id, (_, report))| (*id, *report)),
             stalled: reports
                 .keys()
@@ -194,5 +238,21 @@ impl Core {
                 "sending clients to the other members until this member's disk recovers"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::next_turn;
+
+    #[test]
+    fn a_turn_passes_on_when_it_expires_or_is_returned() {
+        assert_eq!(next_turn(None, &[], 10, 0), None);
+        assert_eq!(next_turn(None, &[2, 3], 10, 0), Some((2, 10)));
+        let turn = Some((2, 10));
+        assert_eq!(next_turn(turn, &[1, 2, 3], 10, 9), turn);
+        assert_eq!(next_turn(turn, &[1, 2, 3], 10, 10), Some((3, 20)));
+        assert_eq!(next_turn(turn, &[1], 10, 5), Some((1, 15)));
+        assert_eq!(next_turn(turn, &[2], 10, 10), Some((2, 20)));
     }
 }

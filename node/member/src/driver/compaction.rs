@@ -1,19 +1,21 @@
-//! The background compaction thread, which is throttled to a fraction of the time.
+//! The background compaction thread.
 //!
-//! It does not know what is compacted. Nothing that clients see depends on its progress.
+//! It prunes the index at once, and rewrites segments during this member's turn. It does not know
+//! what is compacted.
 
 use crate::driver::background::BackgroundThread;
 use crate::driver::event::Event;
-use crate::driver::inbox::Inbox;
+use crate::driver::pace::FACTOR_MIN;
+use crate::driver::shared::Shared;
 use crate::metrics::Metrics;
-use quorate_base::env::Clock;
-use quorate_kv::{Compactor, Progress, Pruned};
-use quorate_storage::space::UNSYNCED_BYTES_MAX;
+use quorate_base::env::Space;
+use quorate_kv::{Compactor, Progress, Pruned, Reader};
+use quorate_storage::revision_log::Sizes;
+use quorate_storage::space::{UNSYNCED_BYTES_MAX, is_short};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// After a step the thread rests this many times as long as the step took: a quarter of one core.
-const REST: u32 = 3;
 /// Shortest rest after a step.
 const REST_MIN: Duration = Duration::from_micros(200);
 /// How long it waits for a long read to end, or for something to become durable.
@@ -23,12 +25,20 @@ const IDLE: Duration = Duration::from_millis(500);
 /// A response may delay pruning for one or two of these periods.
 const RESPONSE_GRACE_NS: u64 = 60_000_000_000;
 
+/// Returns whether obsolete data may soon cause writes to be rejected, or leaves no space for a
+/// snapshot. Rewriting then needs no turn, and slow syncs do not slow it down.
+fn is_urgent(sizes: Sizes, space: Space) -> bool {
+    let dead_bytes = sizes.total.saturating_sub(sizes.in_use);
+    dead_bytes > sizes.in_use / 2 + sizes.dead_always || is_short(space, sizes.total)
+}
+
 pub fn start(
     mut compactor: Compactor,
-    clock: Arc<dyn Clock>,
-    inbox: Inbox<Event>,
+    reader: Reader,
+    shared: Arc<Shared>,
     metrics: Arc<Metrics>,
 ) -> std::io::Result<BackgroundThread> {
+    let clock = Arc::clone(&shared.clock);
     let mut expired_ns = clock.monotonic_ns();
     BackgroundThread::start("compaction", move || {
         let began_ns = clock.monotonic_ns();
@@ -36,16 +46,27 @@ pub fn start(
             compactor.expire_responses();
             expired_ns = began_ns;
         }
-        let rest = match compactor.step(UNSYNCED_BYTES_MAX) {
+        let is_urgent = is_urgent(reader.sizes(), shared.volume.space());
+        compactor.pause_rewrites(!is_urgent && shared.status.load().resources.awaits_turn);
+        let stepped = compactor.step(UNSYNCED_BYTES_MAX);
+        let wants_turn = !is_urgent && compactor.has_rewrites();
+        shared.wants_turn.store(wants_turn, Ordering::Relaxed);
+        let rest = match stepped {
             Ok(Pruned::Worked) => {
                 let took = Duration::from_nanos(clock.monotonic_ns() - began_ns);
-                (took * REST).max(REST_MIN)
+                let rest = shared.rest_after(took, UNSYNCED_BYTES_MAX);
+                let longest = if is_urgent { took * FACTOR_MIN } else { rest };
+                // Even without writes, reads keep half of a core.
+                rest.min(longest).max(took).max(REST_MIN)
             }
             Ok(Pruned::Waiting) => WAITING,
             Ok(Pruned::Idle) => IDLE,
             Err(error) if error.is_fatal() => {
                 // The member has gone when it is torn down.
-                let _ = inbox.push_always(Event::Failed(format!("compaction: {error}")));
+                let _ = shared
+                    .turns
+                    .inbox
+                    .push_always(Event::Failed(format!("compaction: {error}")));
                 return None;
             }
             Err(error) => {
@@ -61,4 +82,30 @@ pub fn start(
         }
         Some(rest)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rewriting_is_urgent_with_much_obsolete_data_or_little_space() {
+        let is_urgent = |total, free_bytes| {
+            let (in_use, dead_always, total_bytes) = (100, 10, 1600);
+            is_urgent(
+                Sizes {
+                    total,
+                    in_use,
+                    dead_always,
+                },
+                Space {
+                    total_bytes,
+                    free_bytes,
+                },
+            )
+        };
+        assert!(!is_urgent(160, 260));
+        assert!(is_urgent(161, 1000));
+        assert!(is_urgent(160, 259));
+    }
 }

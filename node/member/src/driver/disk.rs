@@ -225,14 +225,14 @@ impl Owner {
     /// Nothing is queued: prepares the next segment, and after a while says what is synced.
     fn idle(&mut self, idle: &mut Idle) -> Result<(), Error> {
         match idle {
-            Idle::Busy => {
-                *idle = Idle::Prepared;
-                match self.wal.prepare() {
-                    // Not needed yet; the append that needs it will say so.
-                    Err(Error::NoSpace { .. }) => Ok(()),
-                    other => other,
+            Idle::Busy => match self.wal.prepare_piece() {
+                // The segment is not needed yet. The append that needs it reports a lack of space.
+                Ok(true) | Err(Error::NoSpace { .. }) => {
+                    *idle = Idle::Prepared;
+                    Ok(())
                 }
-            }
+                other => other.map(drop),
+            },
             Idle::Prepared => {
                 *idle = Idle::Noted;
                 self.wal.note_idle()

@@ -28,6 +28,7 @@ pub mod event;
 pub mod history;
 pub mod inbox;
 mod own_time;
+mod pace;
 mod peers;
 pub mod receiving;
 pub mod room;
@@ -174,14 +175,22 @@ impl Driver {
         // Under repair nothing is served: what is here may be behind what was acknowledged.
         let reader = (!self.core.is_repairing()).then(|| Arc::new(store.reader()));
         self.shared.reader.store(reader);
-        let clock = || Arc::clone(&self.shared.clock);
-        let (inbox, metrics) = (self.shared.turns.inbox.clone(), Arc::clone(&self.metrics));
+        let (shared, metrics) = (Arc::clone(&self.shared), Arc::clone(&self.metrics));
         if let Some(hold) = &self.shared.backup_hold {
             store.log().hold(hold);
         }
         let threads = [
-            compaction::start(store.compactor(), clock(), inbox, Arc::clone(&metrics)),
-            scrub::start(store.log().scrubber(), clock(), metrics),
+            compaction::start(
+                store.compactor(),
+                store.reader(),
+                shared,
+                Arc::clone(&metrics),
+            ),
+            scrub::start(
+                store.log().scrubber(),
+                Arc::clone(&self.shared.clock),
+                metrics,
+            ),
         ];
         let threads = threads.into_iter().collect::<std::io::Result<_>>();
         self.background = threads.map_err(|error| {
@@ -304,6 +313,9 @@ impl Driver {
             )));
         }
         self.shared.ticks.fetch_add(1, Ordering::Relaxed);
+        self.shared.observe_syncs(&self.metrics);
+        self.core
+            .take_turns(self.shared.wants_turn.load(Ordering::Relaxed));
         let (is_short, lacks_space) = (self.shared.volume.is_short(), self.disk.lacks_room());
         let Some(hung_ms) = self.core.watch_resources(is_short, lacks_space) else {
             return Ok(());

@@ -2,6 +2,7 @@
 //!
 //! This module does not decide which peer needs a snapshot, or why.
 
+use crate::driver::shared::Shared;
 use crate::transport::{Local, SnapshotOffer, TransferError, send_snapshot};
 use quorate_base::codec::Codec;
 use quorate_base::env::locks::Mutex;
@@ -29,6 +30,7 @@ pub struct Taken {
 }
 
 pub struct Sending {
+    pub shared: Arc<Shared>,
     pub local: Local,
     pub to: u64,
     pub urls: Vec<String>,
@@ -51,10 +53,14 @@ impl Sending {
         };
         let offered = (snapshot.id().0, offer);
         let sent = send_snapshot(&self.local, self.to, &self.urls, offered, |number| {
-            let chunk = snapshot.chunk(number, true);
-            chunk
-                .map(|chunk| Arc::from(&chunk[..]))
-                .map_err(TransferError::snapshot)
+            let began_ns = self.shared.clock.monotonic_ns();
+            let chunk = snapshot
+                .chunk(number, true)
+                .map_err(TransferError::snapshot)?;
+            let chunk = Arc::<[u8]>::from(&chunk[..]);
+            let took = Duration::from_nanos(self.shared.clock.monotonic_ns() - began_ns);
+            sleep(self.shared.rest_after(took, chunk.len() as u64));
+            Ok(chunk)
         });
         sent.inspect_err(|error| self.note_failure(error))
     }

@@ -3,8 +3,10 @@
 //! This module does not know how those threads use it.
 
 use crate::cluster_clock::{ClusterClock, Reading};
+use crate::driver::pace::{Pace, Syncs};
 use crate::driver::turns::Turns;
 use crate::driver::volume::Volume;
+use crate::metrics::Metrics;
 use crate::types::MemberStatus;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use prometheus::IntCounter;
@@ -15,6 +17,7 @@ use quorate_kv as kv;
 use quorate_storage::revision_log::{Hold, Verified};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The way in, and what is shown to everybody.
@@ -37,6 +40,9 @@ pub struct Shared {
     pub time: Mutex<ClusterClock>,
     pub backup_reports: Mutex<BackupReports>,
     pub volume: Volume,
+    pub pace: Mutex<Pace>,
+    /// Whether the compaction thread has segments to rewrite, and needs its turn for that.
+    pub wants_turn: AtomicBool,
     /// Set if the member backs up continuously.
     pub backup_hold: Option<Arc<Hold>>,
     /// The segments of the snapshot that was installed last.
@@ -60,6 +66,24 @@ impl Shared {
     /// Returns the monotonic time.
     pub fn now_ms(&self) -> u64 {
         self.clock.monotonic_ns() / 1_000_000
+    }
+
+    /// Adjusts the pace of background work to the recent syncs of the write-ahead log.
+    pub fn observe_syncs(&self, metrics: &Metrics) {
+        let storage = &metrics.storage;
+        let totals = || Syncs {
+            count: storage.wal_fsync_seconds.get_sample_count(),
+            seconds: storage.wal_fsync_seconds.get_sample_sum(),
+            bytes: storage.wal_write_bytes.get().unsigned_abs(),
+        };
+        let now = Duration::from_nanos(self.clock.monotonic_ns());
+        self.pace.lock().observe(totals, now);
+    }
+
+    /// Returns how long background work must rest after a step that has processed `bytes`.
+    pub fn rest_after(&self, took: Duration, bytes: u64) -> Duration {
+        let now = Duration::from_nanos(self.clock.monotonic_ns());
+        self.pace.lock().rest(took, bytes, now)
     }
 
     /// Returns the time of day that this member trusts.

@@ -100,6 +100,7 @@ impl Driver {
         let snapshotter = self.core.store().log().snapshotter();
         let at = snapshotter.mark().applied.index.max(wanted.at_least);
         Some(Sending {
+            shared: Arc::clone(&self.shared),
             local: self.history.local.clone(),
             to: wanted.to.0,
             urls: self.urls_of(wanted.to),

@@ -76,6 +76,8 @@ impl Running {
             installed: ArcSwap::default(),
             time: Mutex::default(),
             backup_reports: Mutex::default(),
+            pace: Mutex::default(),
+            wants_turn: false.into(),
         });
         let sink = Arc::new(PeerSink::new(
             Arc::clone(&shared),
@@ -86,9 +88,6 @@ impl Running {
         ));
         let dialer = peers.dialer.clone();
         let transport = Transport::start(peers, sink).map_err(LifecycleError::Thread)?;
-        let handle = Handle {
-            shared: Arc::clone(&shared),
-        };
         let (tell, ended) = oneshot::channel();
         let mut life = Lifecycle {
             config: config.clone(),
@@ -97,7 +96,7 @@ impl Running {
             dir,
             transport: Arc::new(transport),
             dialer,
-            shared,
+            shared: Arc::clone(&shared),
             metrics,
             seen,
             opened: None,
@@ -115,7 +114,7 @@ impl Running {
         });
         let thread = thread.map_err(LifecycleError::Thread)?;
         Ok(Self {
-            handle,
+            handle: Handle { shared },
             ended,
             thread: Some(thread),
         })

@@ -175,6 +175,10 @@ pub struct ResourceReport {
     pub memory_bytes: u64,
     /// The part of that memory for the key index and the leases.
     pub state_bytes: u64,
+    /// Whether the member has segments to rewrite.
+    pub wants_turn: bool,
+    /// The member that may rewrite segments, or 0. Only the leader's choice counts.
+    pub rewriter: u64,
 }
 
 /// One message of the stream between two members.

@@ -107,6 +107,8 @@ impl Solo {
                 installed: ArcSwap::default(),
                 time: Mutex::default(),
                 backup_reports: Mutex::default(),
+                pace: Mutex::default(),
+                wants_turn: false.into(),
                 is_watched: false.into(),
                 ticks: AtomicU64::new(0),
                 feature_level: 1.into(),

@@ -2,6 +2,7 @@
 
 use super::cluster::TestCluster;
 use crate::{AdminError, Limits, Role};
+use quorate_kv::{Compact, Op};
 
 fn with_limits(limits: Limits) -> TestCluster {
     let mut cluster = TestCluster::of_static(3);
@@ -71,7 +72,7 @@ fn f16_a_leader_hands_over_if_only_its_revision_log_is_stalled() {
 }
 
 #[test]
-fn f16_a_stalled_follower_sheds_its_clients_and_takes_no_more_than_its_buffer() {
+fn f16_a_stalled_follower_sheds_its_clients_and_bounds_its_memory() {
     let log_bytes = 2 << 20;
     let cluster = with_limits(Limits {
         log_bytes,
@@ -103,7 +104,7 @@ fn f16_a_stalled_follower_sheds_its_clients_and_takes_no_more_than_its_buffer() 
 }
 
 #[test]
-fn f12_a_member_whose_disk_hangs_exits_after_the_timeout_and_loses_nothing() {
+fn f12_a_member_exits_after_the_disk_timeout_and_loses_nothing() {
     let mut cluster = TestCluster::of_static(3);
     let disk_timeout_ms = 5000;
     cluster.limit(
@@ -138,4 +139,38 @@ fn every_member_knows_the_smallest_memory_limit_until_that_is_raised() {
             })
         });
     }
+}
+
+#[test]
+fn members_rewrite_segments_in_turns_and_a_stalled_one_does_not_keep_its_turn() {
+    let cluster = with_limits(Limits {
+        segment_bytes: 64 << 10,
+        ..Limits::default()
+    });
+    let leader = cluster.await_leader();
+    let value = "v".repeat(8 << 10);
+    // Too little becomes obsolete to make the rewriting urgent.
+    let puts = (0..100)
+        .chain(0..30)
+        .map(|key| cluster.put(leader, &format!("k{key}"), &value));
+    let revision = puts.last().unwrap().revision;
+    let stalled = (leader + 1) % 3;
+    cluster.gate(stalled).close("history/");
+    let compaction = cluster.block_on(cluster.handle(leader).propose(Op::Compact(Compact {
+        revision,
+        physical: false,
+    })));
+    compaction.unwrap().result.unwrap();
+    let is_reclaimed = |slot| cluster.handle(slot).reader().unwrap().sizes().total < 110 * 8200;
+    let has_turn = |slot: &usize| !cluster.handle(*slot).status().resources.awaits_turn;
+    cluster.wait_long_for("the stalled member's turn", || {
+        (0..3).filter(has_turn).eq([stalled])
+    });
+    cluster.wait_long_for("the others' turns", || {
+        (0..3).all(|slot| slot == stalled || is_reclaimed(slot))
+    });
+    cluster.gate(stalled).open();
+    cluster.wait_long_for("the last turn to end", || {
+        is_reclaimed(stalled) && (0..3).filter(has_turn).count() == 0
+    });
 }

@@ -70,7 +70,7 @@ codec! {
         13 = MemberIdRemoved,
     }
 
-    struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes }
+    struct ResourceReport { disk_wait_ms, is_disk_short, memory_bytes, state_bytes, wants_turn, rewriter }
     struct LeaseQuestion { id, renews }
     struct MemberRequest { caller, change }
 }

@@ -64,7 +64,37 @@ async fn full_memory_rejects_growth_until_keys_are_deleted_and_compacted() {
 }
 
 #[tokio::test]
-async fn f16_a_member_that_sheds_its_clients_ends_their_watches_and_is_not_ready() {
+async fn a_burst_waits_for_its_turn_and_cannot_overfill_the_memory() {
+    let solo = Solo::joined();
+    let service = service(&solo, None, |it| it.limits.state_bytes = STATE_BYTES as u64);
+    let served = Served::with_service(solo, service, |_| {});
+    let kv = client::kv(channel(served.address()).await);
+    let puts = (0..200).map(|number| {
+        let (mut kv, key) = (kv.clone(), format!("k{number}").into());
+        async move {
+            kv.put(pb::PutRequest {
+                key,
+                ..put(b"", "")
+            })
+            .await
+        }
+    });
+    let results = tokio::task::JoinSet::from_iter(puts).join_all().await;
+    for status in results.into_iter().filter_map(Result::err) {
+        assert_eq!(
+            status.message(),
+            "etcdserver: mvcc: database space exceeded"
+        );
+    }
+    let used = metric(&served, "quorate_memory_state_bytes ").await;
+    assert!(
+        (STATE_BYTES..=STATE_BYTES / 16 * 17).contains(&used),
+        "{used}"
+    );
+}
+
+#[tokio::test]
+async fn f16_shedding_clients_ends_their_watches_and_fails_readiness() {
     let solo = Solo::joined();
     let service = service(&solo, None, |_| {});
     let served = Served::with_service(solo, service.clone(), |_| {});

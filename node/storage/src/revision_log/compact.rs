@@ -74,11 +74,28 @@ pub struct KeyIndex<'a> {
 pub struct Compactor {
     shared: Arc<Shared>,
     run: Option<Run>,
+    is_paused: bool,
+    has_work: bool,
 }
 
 impl Compactor {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, run: None }
+        Self {
+            shared,
+            run: None,
+            is_paused: false,
+            has_work: false,
+        }
+    }
+
+    /// While it is paused, a step only removes replaced segments and looks for work.
+    pub fn pause(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// Returns whether the last step found a segment to rewrite.
+    pub fn has_work(&self) -> bool {
+        self.has_work
     }
 
     /// Does about `budget_bytes` of work.
@@ -102,6 +119,9 @@ impl Compactor {
         let Some(run) = &mut self.run else {
             return self.begin(index);
         };
+        if self.is_paused {
+            return Ok(Compacted::Waiting);
+        }
         if !run.is_read() {
             let copied = run.copy(&self.shared, budget_bytes, index);
             return copied
@@ -154,8 +174,11 @@ impl Compactor {
 
     fn begin(&mut self, index: &KeyIndex<'_>) -> Result<Compacted, Error> {
         let manifest = self.shared.manifest.lock().clone();
-        let range = match choose(&self.shared, &manifest, index.compacted) {
+        let choice = choose(&self.shared, &manifest, index.compacted);
+        self.has_work = choice != Choice::Nothing;
+        let range = match choice {
             Choice::Nothing => return Ok(Compacted::Idle),
+            _ if self.is_paused => return Ok(Compacted::Waiting),
             Choice::Rewrite(range) => range,
             Choice::Check(at) => {
                 let listed = manifest.segments[at];

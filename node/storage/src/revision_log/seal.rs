@@ -12,6 +12,7 @@ use super::record::{Location, Record, Recovered};
 use super::scan::{Frame, Opened, Step};
 use super::segment::{HEADER_BYTES, TRAILER_BYTES, Trailer};
 use crate::error::Error;
+use crate::space::is_sync_due;
 use quorate_base::checksum::crc32c_append;
 use quorate_base::codec::{u32_at, u64_at};
 use quorate_base::env::read_full;
@@ -358,10 +359,17 @@ struct FrameWriter<'s> {
 
 impl FrameWriter<'_> {
     fn index(&mut self, data_end: u64, block: &mut Vec<u8>) -> Result<(), Error> {
+        let start = self.position;
         self.frame(Kind::Index, |out| {
             out.extend_from_slice(&data_end.to_le_bytes());
             out.append(block);
-        })
+        })?;
+        // The index of small records is half as large as the segment.
+        if is_sync_due(start..self.position) {
+            let synced = self.segment.file.sync();
+            synced.map_err(Error::write("sync", self.segment.path))?;
+        }
+        Ok(())
     }
 
     fn frame(&mut self, kind: Kind, fill: impl FnOnce(&mut Vec<u8>)) -> Result<(), Error> {

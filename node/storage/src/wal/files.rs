@@ -7,7 +7,7 @@
 use super::WalOptions;
 use super::segment::{self, SegmentHeader};
 use crate::error::{Error, IoContext, is_full};
-use crate::space::has_room;
+use crate::space::{UNSYNCED_BYTES_MAX, has_room};
 use quorate_base::env::{Disk, File, OpenMode};
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ pub(crate) struct Files {
     next_spare: u32,
     next_id: u32,
     standard_bytes: u64,
+    /// How much of the next spare file is allocated.
+    zeroed_bytes: u64,
 }
 
 impl Files {
@@ -55,6 +57,7 @@ impl Files {
             next_spare: 1,
             next_id,
             standard_bytes: u64::from(standard_bytes),
+            zeroed_bytes: 0,
         };
         for number in names.iter().filter_map(|name| parse_spare(name)) {
             let path = files.path(&spare_name(number));
@@ -88,28 +91,41 @@ impl Files {
             if let Some((found, _)) = fitting.min_by_key(|(_, have)| **have) {
                 free.swap_remove(found);
             } else {
-                self.allocate(bytes)?;
+                self.allocate(bytes, bytes)?;
             }
         }
         Ok(())
     }
 
-    /// Allocates one more file in reserve. Without room nothing has changed.
-    fn allocate(&mut self, bytes: u64) -> Result<(), Error> {
+    /// Allocates the next piece of a spare file if there is none. Returns whether there was one.
+    pub(crate) fn prepare_piece(&mut self) -> Result<bool, Error> {
+        let bytes = self.standard_bytes;
+        let has_spare = self.spares.iter().any(|spare| spare.bytes >= bytes);
+        if !has_spare {
+            self.allocate(bytes, bytes.min(self.zeroed_bytes + UNSYNCED_BYTES_MAX))?;
+        }
+        Ok(has_spare)
+    }
+
+    /// Allocates a file of `bytes` up to `end`. If that completes it, it becomes a spare file.
+    /// Without room, no spare file has changed.
+    fn allocate(&mut self, bytes: u64, end: u64) -> Result<(), Error> {
+        let start = std::mem::take(&mut self.zeroed_bytes).min(end);
         let temporary = self.path(TEMPORARY);
         let shown = || self.disk.display(&temporary);
         let no_space = || Error::NoSpace {
             path: self.disk.display(&self.dir),
             bytes,
         };
-        if !has_room(&*self.disk, bytes).context("check the capacity of", shown)? {
+        if !has_room(&*self.disk, bytes - start).context("check the capacity of", shown)? {
+            self.zeroed_bytes = start;
             return Err(no_space());
         }
         let file = self
             .disk
             .open(&temporary, OpenMode::OpenOrCreate)
             .context("create", shown)?;
-        let allocated = file.set_len(0).and_then(|()| file.allocate_zeroed(bytes));
+        let allocated = file.set_len(start).and_then(|()| file.allocate_zeroed(end));
         if let Err(error) = allocated {
             if !is_full(&error) {
                 return Err(Error::io("allocate", shown(), error));
@@ -122,6 +138,10 @@ impl Files {
         }
         file.sync_all().context("sync", shown)?;
         drop(file);
+        if end < bytes {
+            self.zeroed_bytes = end;
+            return Ok(());
+        }
         let number = self.next_spare;
         self.rename(TEMPORARY, &spare_name(number))?;
         self.next_spare += 1;

@@ -311,6 +311,12 @@ impl Wal {
         self.guarded(|wal| wal.files.provide(&[wal.options.segment_bytes]))
     }
 
+    /// Does a piece of [`Wal::prepare`] that is too short to delay an append much. Returns whether
+    /// nothing was left to do.
+    pub fn prepare_piece(&mut self) -> Result<bool, Error> {
+        self.guarded(|wal| wal.files.prepare_piece())
+    }
+
     /// Up to where everything is durable.
     pub const fn synced(&self) -> Position {
         self.stamp.synced

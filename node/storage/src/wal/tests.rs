@@ -107,6 +107,34 @@ fn what_was_appended_is_recovered() {
 }
 
 #[test]
+fn a_spare_file_is_prepared_in_pieces_and_an_append_can_complete_it() {
+    let (home, piece) = (Home::new(), crate::space::UNSYNCED_BYTES_MAX);
+    let options = |incarnation| WalOptions {
+        segment_bytes: 3 * piece as u32,
+        ..options(incarnation)
+    };
+    let disk = Arc::new(RealDisk::new(home.root.path()));
+    let (mut wal, _) = Wal::open(disk.clone(), "wal", options(1)).unwrap();
+    let zeroed = || std::fs::metadata(home.file("spare.new")).map_or(0, |it| it.len());
+    let steps = [(); 4].map(|()| (wal.prepare_piece().unwrap(), zeroed()));
+    assert_eq!(
+        steps,
+        [(false, piece), (false, 2 * piece), (false, 0), (true, 0)]
+    );
+    for index in 1..=6 {
+        let written = entries(1, index..=index, 2 * piece as usize);
+        wal.append(&[persist(1, written)]).unwrap();
+        wal.sync().unwrap();
+        wal.prepare_piece().unwrap();
+    }
+    drop(wal);
+    assert_eq!(
+        Wal::open(disk, "wal", options(2)).unwrap().0.last(),
+        id(1, 6)
+    );
+}
+
+#[test]
 fn a_cut_is_a_record_and_survives() {
     let mut home = Home::new();
     let (mut wal, _) = home.open();

@@ -290,7 +290,7 @@ fn pods_start_in_parallel_and_liveness_needs_no_quorum() {
 }
 
 #[test]
-fn a_member_with_a_stalled_disk_does_not_count_toward_the_disruption_budget() {
+fn the_disruption_budget_does_not_count_a_stalled_member() {
     let inputs = Inputs {
         names: &names(),
         spec: &cluster(&json!({"replicas": 3})).spec,

@@ -1,6 +1,7 @@
 //! Measures how maintenance operations scale from one data size to ten times that size, and how
 //! much they delay concurrent puts. These trials run only Quorate.
 
+mod separate;
 mod store;
 mod writes;
 
@@ -19,7 +20,7 @@ const P99_GOAL: f64 = 2.0;
 
 /// The contents of a store.
 struct Shape {
-    title: &'static str,
+    name: &'static str,
     /// The number of keys at the smaller size.
     keys: u32,
     value_bytes: u32,
@@ -31,14 +32,14 @@ struct Shape {
 
 const SHAPES: [Shape; 2] = [
     Shape {
-        title: "size: 9 kB values",
+        name: "9 kB values",
         keys: 111_100,
         value_bytes: 9_000,
         batch: 100,
         part: 5,
     },
     Shape {
-        title: "size: small keys",
+        name: "small keys",
         keys: 1_000_000,
         value_bytes: 64,
         batch: 1_000,
@@ -90,9 +91,9 @@ impl Shape {
         let free: f64 = free.parse()?;
         ensure!(
             free >= least,
-            "\"{}\" needs {:.1} GB in {}, but {:.1} GB are free: free some space, set TMPDIR to \
+            "\"size: {}\" needs {:.1} GB in {}, but {:.1} GB are free: free some space, set TMPDIR to \
              another disk, or lower --scale",
-            self.title,
+            self.name,
             least / 1e9,
             dir.display(),
             free / 1e9
@@ -111,7 +112,7 @@ fn selected<'a>(stage: &'a Stage) -> impl Iterator<Item = &'static Shape> + 'a {
 fn operations(stage: &Stage, shape: &Shape) -> impl Iterator<Item = (&'static str, Operation)> {
     OPERATIONS
         .into_iter()
-        .filter(move |(name, _)| stage.selects(&format!("{}, {name}", shape.title)))
+        .filter(move |(name, _)| stage.selects(&format!("size: {}, {name}", shape.name)))
 }
 
 /// Fails if the disk is too small for the selected trials, so that a long run fails at its start.
@@ -123,9 +124,9 @@ pub fn check_disk(stage: &Stage) -> Result<()> {
 pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
     for shape in selected(stage) {
         report.print_heading(Table::Size, "operations at two sizes");
-        trial(stage, shape, report).context(shape.title)?;
+        trial(stage, shape, report).context(shape.name)?;
     }
-    Ok(())
+    separate::run(stage, report)
 }
 
 fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
@@ -134,7 +135,7 @@ fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
     let small = measure(stage, shape, few, archive_fits)?;
     let large = measure(stage, shape, many, archive_fits)?;
     for ((name, _), (small, large)) in operations(stage, shape).zip(small.iter().zip(&large)) {
-        let mut title = format!("{}, {name}", shape.title);
+        let mut title = format!("size: {}, {name}", shape.name);
         if name == "backup" && !archive_fits {
             title += " on two members";
         }
@@ -167,15 +168,12 @@ fn trial(stage: &Stage, shape: &Shape, report: &mut Report) -> Result<()> {
 
 /// Runs all operations on a new cluster with this many keys.
 fn measure(stage: &Stage, shape: &Shape, keys: u32, archive_fits: bool) -> Result<Vec<Timing>> {
-    println!("{}, {} keys", shape.title, number(keys.into(), 0));
+    println!("{}, {} keys", shape.name, number(keys.into(), 0));
     let mut store = Store::load(stage, shape, keys, archive_fits)?;
     let mut timings = Vec::new();
     for (name, operation) in operations(stage, shape) {
         let timing = operation(&mut store).with_context(|| format!("{name} with {keys} keys"))?;
-        println!(
-            "  {name:<12} {:>8.2} s; the p99 of concurrent puts is {:.1} ms, and usually {:.1} ms",
-            timing.seconds, timing.p99_ms, timing.usual_p99_ms
-        );
+        println!("  {name:<12} {timing}");
         timings.push(timing);
     }
     Ok(timings)

@@ -21,6 +21,16 @@ pub struct Timing {
     pub usual_p99_ms: f64,
 }
 
+impl std::fmt::Display for Timing {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            out,
+            "{:.2} s; the p99 of concurrent puts is {:.1} ms, and usually {:.1} ms",
+            self.seconds, self.p99_ms, self.usual_p99_ms
+        )
+    }
+}
+
 /// Puts to two members, whose usual p99 is known.
 pub struct Writes<'a> {
     stage: &'a Stage<'a>,

@@ -39,6 +39,31 @@ fn obsolete_versions_free_their_space_and_the_rest_stays() {
 }
 
 #[test]
+fn a_paused_compactor_reports_its_work_and_writes_nothing() {
+    let disk = SimDisk::new(0);
+    let mut machine = Machine::open(&disk).unwrap();
+    churn(&mut machine, 60);
+    machine.compact(machine.revision);
+    machine.mark();
+    machine.flush().unwrap();
+    let mut compactor = machine.log.compactor();
+    let contents = || Vec::from_iter(disk.files().iter().map(|path| disk.bytes(path)));
+    loop {
+        let before = contents();
+        compactor.pause(true);
+        if machine.compactor_step(&mut compactor).unwrap() == Compacted::Idle {
+            break;
+        }
+        assert!(compactor.has_work());
+        assert!(contents().iter().all(|it| before.contains(it)));
+        compactor.pause(false);
+        machine.compactor_step(&mut compactor).unwrap();
+    }
+    assert!(!compactor.has_work());
+    machine.check_values();
+}
+
+#[test]
 fn nothing_is_rewritten_when_nothing_is_obsolete() {
     let mut machine = Machine::open(&SimDisk::new(0)).unwrap();
     for round in 0..30 {

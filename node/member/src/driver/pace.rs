@@ -1,0 +1,122 @@
+//! Decides how long background work rests between its steps.
+//!
+//! Compaction, outgoing snapshots and backups share one budget. It is a share of the time instead
+//! of a number of bytes, so it fits any disk and also covers work that only needs the CPU.
+
+use std::time::Duration;
+
+/// While clients write, a rest is between these multiples of the step before it.
+pub const FACTOR_MIN: u32 = 3;
+const FACTOR_MAX: u32 = 24;
+/// How often the factor is adjusted.
+const PERIOD: Duration = Duration::from_millis(250);
+/// Syncs are slow if they take this many times as long as without background work.
+const SLOW_RATIO: f64 = 1.5;
+/// Work may always be this many times as fast as the log grows. Otherwise it might never end.
+const LEAD: f64 = 4.0;
+/// A longer rest could make the receiver of a snapshot give up.
+const REST_MAX: Duration = Duration::from_secs(1);
+
+/// What the write-ahead log has done since the process started.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Syncs {
+    pub count: u64,
+    pub seconds: f64,
+    pub bytes: u64,
+}
+
+/// The budget of one member. All times are monotonic.
+#[derive(Debug, Default)]
+pub struct Pace {
+    /// The start of the current period, and the totals at that time.
+    period: (Duration, Syncs),
+    /// The rate of writes in the previous period.
+    bytes_per_s: f64,
+    /// The mean duration of a sync without background work.
+    usual_s: Option<f64>,
+    factor: u32,
+    /// When the rest after the latest step ends.
+    rested: Duration,
+}
+
+impl Pace {
+    /// Doubles the rests if the syncs have slowed down, and otherwise shortens them gradually.
+    pub fn observe(&mut self, totals: impl FnOnce() -> Syncs, now: Duration) {
+        let (began, before) = self.period;
+        if now < began + PERIOD {
+            return;
+        }
+        let totals = totals();
+        self.period = (now, totals);
+        let bytes = totals.bytes.saturating_sub(before.bytes);
+        self.bytes_per_s = bytes as f64 / now.saturating_sub(began).as_secs_f64();
+        if totals.count == before.count {
+            return;
+        }
+        let mean_s = (totals.seconds - before.seconds) / (totals.count - before.count) as f64;
+        let usual_s = self.usual_s.get_or_insert(mean_s);
+        if self.rested <= began {
+            *usual_s += (mean_s - *usual_s) / 4.0;
+            self.factor = FACTOR_MIN;
+        } else if mean_s > SLOW_RATIO * *usual_s {
+            self.factor = (2 * self.factor).min(FACTOR_MAX);
+        } else {
+            self.factor = self.factor.saturating_sub(1).max(FACTOR_MIN);
+        }
+    }
+
+    /// Returns the rest after a step that has processed `bytes`. Without writes there is none.
+    pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
+        // The result is not a duration if nothing is written.
+        let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
+        let rest = allowed.map_or(Duration::ZERO, |allowed| {
+            (took * self.factor).min(allowed.saturating_sub(took))
+        });
+        let rest = (self.rested.saturating_sub(now) + rest).min(REST_MAX);
+        self.rested = now + rest;
+        rest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(1);
+
+    /// Runs one period with a sync of `sync_ms`. Returns the rest after a step of 1 MB, in ms.
+    fn period(pace: &mut Pace, sync_ms: f64, written_bytes: u64) -> u128 {
+        let (began, before) = pace.period;
+        let totals = Syncs {
+            count: before.count + written_bytes.min(1),
+            seconds: before.seconds + sync_ms / 1000.0,
+            bytes: before.bytes + written_bytes,
+        };
+        pace.observe(|| totals, began + PERIOD);
+        pace.rest(STEP, 1_000_000, began + PERIOD).as_millis()
+    }
+
+    #[test]
+    fn rests_double_while_syncs_are_slow_and_then_shrink_gradually() {
+        let mut pace = Pace::default();
+        let syncs_ms = [2.0, 2.9, 3.1, 9.0, 9.0, 9.0, 2.0, 2.0];
+        let rests_ms = syncs_ms.map(|sync_ms| period(&mut pace, sync_ms, 100));
+        assert_eq!(rests_ms, [3, 3, 6, 12, 24, 24, 23, 22]);
+    }
+
+    #[test]
+    fn work_does_not_rest_without_writes_and_always_outruns_them() {
+        let mut pace = Pace::default();
+        let written = [0, 100, 25_000_000, 100_000_000, 0];
+        let rests_ms = written.map(|bytes| period(&mut pace, 0.0, bytes));
+        assert_eq!(rests_ms, [0, 3, 1, 0, 0]);
+    }
+
+    #[test]
+    fn concurrent_jobs_share_the_budget_and_rest_at_most_a_second() {
+        let mut pace = Pace::default();
+        assert_eq!(period(&mut pace, 2.0, 100), 3);
+        assert_eq!(pace.rest(STEP, 1_000_000, PERIOD), 6 * STEP);
+        assert_eq!(pace.rest(1000 * STEP, 1_000_000, PERIOD), REST_MAX);
+    }
+}
