@@ -63,8 +63,8 @@ pub struct SnapshotReceiver {
     id: SnapshotId,
     contents: Contents,
     parts: Vec<Part>,
-    /// The bytes that are written between two syncs.
-    piece_bytes: usize,
+    /// Whether this is a restore, whose speed matters more than the syncs that it delays.
+    is_restore: bool,
     /// Everything is durable and was read back, and nothing was written since.
     verified: bool,
 }
@@ -137,7 +137,7 @@ impl SnapshotReceiver {
             id,
             contents,
             parts,
-            piece_bytes: UNSYNCED_BYTES_MAX as usize,
+            is_restore: false,
             verified: false,
         };
         receiver.check_room()?;
@@ -201,7 +201,12 @@ impl SnapshotReceiver {
         let failed = |error| aborted(Error::write("write", path)(error));
         let file = self.disk.open(path, OpenMode::Existing).map_err(failed)?;
         let mut offset = place.offset;
-        for piece in bytes.chunks(self.piece_bytes) {
+        if self.is_restore {
+            file.write_all_at(bytes, offset).map_err(failed)?;
+            // This starts to write the pages without waiting for them. `verify` syncs the file.
+            return file.drop_cache(offset, bytes.len() as u64).map_err(failed);
+        }
+        for piece in bytes.chunks(UNSYNCED_BYTES_MAX as usize) {
             file.write_all_at(piece, offset).map_err(failed)?;
             offset += piece.len() as u64;
             // A small file is synced only when it is verified.
@@ -224,8 +229,7 @@ impl SnapshotReceiver {
         &mut self,
         mut read: impl FnMut(usize) -> Result<Vec<u8>, Error>,
     ) -> Result<(), Error> {
-        // This is a restore, so its own speed matters more than the syncs that it delays.
-        self.piece_bytes = CHUNK_BYTES;
+        self.is_restore = true;
         let mut number = 0;
         while let Some(place) = self.contents.place(number) {
             self.write_chunk(self.id, number, &read(1 + place.len)?)?;
