@@ -423,8 +423,9 @@ const REMEDIES: &[(&str, &str)] = &[
     ),
     (
         "database space exceeded",
-        "Writes are rejected until space is freed. `quorate status` shows whether the quota or a \
-         disk is full. If it reports an alarm, run `quorate alarm disarm` after you free space. \
+        "Writes are rejected until you delete keys and compact, or raise a limit. `quorate status` \
+         shows whether the quota, a disk or the memory is full. If it reports an alarm, run \
+         `quorate alarm disarm` afterward. \
          In a keyspace, check `quorate keyspace usage`, and delete keys or ask for a larger quota.",
     ),
     ("request is too large", SPLIT_REQUEST),

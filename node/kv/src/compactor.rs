@@ -104,6 +104,11 @@ impl Compactor {
         self.log.pause(is_paused);
     }
 
+    /// Returns whether a pass over the index is in progress.
+    pub fn is_pruning(&self) -> bool {
+        self.pass.is_some()
+    }
+
     /// Returns whether there was a segment to rewrite when a step last looked for one.
     pub fn has_rewrites(&self) -> bool {
         self.log.has_work()

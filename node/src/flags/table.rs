@@ -219,10 +219,11 @@ const FLAGS: &[Flag] = &[
     flag("quota-backend-bytes", "0", Number, Served,
         "storage quota, such as 8Gi; 0 means 2 GiB, and a negative value disables the quota"),
     flag("memory-limit", "", Text, Served,
-        "memory from which all budgets are derived, such as 2Gi (default: the cgroup's limit, or \
-         the machine's memory)"),
+        "memory from which all budgets are derived, such as 2Gi; at least 128Mi (default: the \
+         cgroup's limit, or the machine's memory)"),
     flag("disk-timeout", "1m0s", Text, Served,
-        "exit when the disk has not completed a write for this long; 0 waits forever"),
+        "exit when the disk has not completed a write for this long; at least 5s, or 0 to wait \
+         forever"),
     flag("quota-alarm", "", Bool, Served,
         "when the quota is exceeded, reject writes until `alarm disarm` (default: true, unless \
          --managed)"),

@@ -47,6 +47,20 @@ fn without_flags_a_single_member_starts_as_etcd_does() {
 }
 
 #[test]
+fn limits_that_are_invalid_or_would_be_dropped_are_rejected() {
+    for (line, reason) in [
+        ("--memory-limit=127Mi", "at least 128Mi"),
+        ("--disk-timeout=1s", "at least 5s"),
+        ("--disk-timeout=-1s", "-1s"),
+        ("--memory-limit=1Gi", "parse_options"),
+        ("--disk-timeout=0", "parse_options"),
+    ] {
+        let message = refused(line).message;
+        assert!(message.contains(reason), "{line}: {message}");
+    }
+}
+
+#[test]
 fn every_spelling_of_a_flag_means_the_same() {
     for line in ["--name a", "-name a", "--name=a", "-name=a"] {
         assert_eq!(

@@ -63,8 +63,8 @@ impl Standing {
         let names = Vec::from_iter(members.map(|it| format!("{} ({:x})", it.name, it.id)));
         (!names.is_empty()).then(|| {
             format!(
-                "the disk of {} is stalled, so it makes no write durable. Stop no other member \
-                 until it has recovered or has been replaced",
+                "the disk is stalled on {}. Writes need a majority of members with working disks, \
+                 so stop no other member",
                 names.join(" and ")
             )
         })

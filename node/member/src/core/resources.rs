@@ -153,7 +153,7 @@ impl Core {
             mark!("driver: hands over for its disk");
             tracing::error!(
                 wait_ms = own.disk_wait_ms,
-                is_short = own.is_disk_short,
+                is_nearly_full = own.is_disk_short,
                 "this leader's disk is slow, stalled or nearly full; transferring leadership"
             );
             self.resources.hand_over_ms = now_ms + HAND_OVER_ELECTIONS * self.config.election_ms;

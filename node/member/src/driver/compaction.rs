@@ -54,10 +54,14 @@ pub fn start(
         let rest = match stepped {
             Ok(Pruned::Worked) => {
                 let took = Duration::from_nanos(clock.monotonic_ns() - began_ns);
-                let rest = shared.rest_after(took, UNSYNCED_BYTES_MAX);
-                let longest = if is_urgent { took * FACTOR_MIN } else { rest };
-                // Even without writes, reads keep half of a core.
-                rest.min(longest).max(took).max(REST_MIN)
+                // Pruning needs no disk, and writes may be waiting for the memory that it frees.
+                let rest = if is_urgent || compactor.is_pruning() {
+                    took * FACTOR_MIN
+                } else {
+                    // Even without writes, reads keep half of a core.
+                    shared.rest_after(took, UNSYNCED_BYTES_MAX).max(took)
+                };
+                rest.max(REST_MIN)
             }
             Ok(Pruned::Waiting) => WAITING,
             Ok(Pruned::Idle) => IDLE,

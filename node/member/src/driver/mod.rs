@@ -331,7 +331,7 @@ impl Driver {
         );
         Err(Ended::Failed(format!(
             "a write has not been synced for {hung_ms} ms, which exceeds --disk-timeout: the disk \
-             is not responding. Replace the disk, then restart the member"
+             is not responding. Fix or replace the disk, then restart the member"
         )))
     }
 

@@ -12,7 +12,7 @@ const FACTOR_MAX: u32 = 24;
 const PERIOD: Duration = Duration::from_millis(250);
 /// Syncs are slow if they take this many times as long as without background work.
 const SLOW_RATIO: f64 = 1.5;
-/// Work may always be this many times as fast as the log grows. Otherwise it might never end.
+/// Each job may always be this many times as fast as the log grows. Otherwise it might never end.
 const LEAD: f64 = 4.0;
 /// A longer rest could make the receiver of a snapshot give up.
 const REST_MAX: Duration = Duration::from_secs(1);
@@ -69,11 +69,12 @@ impl Pace {
     pub fn rest(&mut self, took: Duration, bytes: u64, now: Duration) -> Duration {
         // The result is not a duration if nothing is written.
         let allowed = Duration::try_from_secs_f64(bytes as f64 / (LEAD * self.bytes_per_s));
-        let rest = allowed.map_or(Duration::ZERO, |allowed| {
-            (took * self.factor).min(allowed.saturating_sub(took))
-        });
-        let rest = (self.rested.saturating_sub(now) + rest).min(REST_MAX);
-        self.rested = now + rest;
+        let longest = allowed
+            .unwrap_or_default()
+            .saturating_sub(took)
+            .min(REST_MAX);
+        let rest = (self.rested.saturating_sub(now) + took * self.factor).min(longest);
+        self.rested = self.rested.max(now + rest);
         rest
     }
 }
@@ -118,5 +119,7 @@ mod tests {
         assert_eq!(period(&mut pace, 2.0, 100), 3);
         assert_eq!(pace.rest(STEP, 1_000_000, PERIOD), 6 * STEP);
         assert_eq!(pace.rest(1000 * STEP, 1_000_000, PERIOD), REST_MAX);
+        let small_step = pace.rest(STEP, 160, PERIOD);
+        assert_eq!(small_step.as_millis(), 99, "each job outruns the writes");
     }
 }

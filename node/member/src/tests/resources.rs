@@ -118,7 +118,7 @@ fn f12_a_member_exits_after_the_disk_timeout_and_loses_nothing() {
     stall(&cluster, 0, "wal/");
     let error = cluster.ended(0).to_string();
     assert!(
-        error.contains("--disk-timeout") && error.contains("Replace the disk"),
+        error.contains("--disk-timeout") && error.contains("replace the disk"),
         "{error}"
     );
     cluster.gate(0).open();

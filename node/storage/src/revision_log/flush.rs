@@ -9,7 +9,7 @@
 
 use super::manifest::Listed;
 use super::scan::Opened;
-use super::seal;
+use super::seal::{self, IndexSyncs};
 use super::shared::{MarkPoint, Progress, Shared};
 use super::watermark::Durable;
 use super::{Flushed, segment};
@@ -207,12 +207,12 @@ impl Flush {
 /// Seals a segment. What cannot be read back is read once more, from the device: its records are
 /// durable and stay in place, so that a read that fails once does not cost a restart.
 fn seal_or_read_again(segment: &Opened<'_>, data_end: u64) -> Result<u64, Error> {
-    let sealed = match seal::seal(segment, data_end) {
+    let sealed = match seal::seal(segment, data_end, IndexSyncs::Once) {
         Err(error) if !error.is_fatal() => {
             tracing::warn!(%error, "cannot read back a revision log segment to seal it; retrying");
             let dropped = segment.file.drop_cache(0, 0);
             dropped.map_err(Error::read(segment.path))?;
-            seal::seal(segment, data_end)
+            seal::seal(segment, data_end, IndexSyncs::Once)
         }
         sealed => sealed,
     };

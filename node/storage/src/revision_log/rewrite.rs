@@ -9,7 +9,7 @@ use super::manifest::Listed;
 use super::record::{AppliedMark, Location, MetaKind, Record, Recovered};
 use super::recover::{self, Batch};
 use super::scan::Opened;
-use super::seal;
+use super::seal::{self, IndexSyncs};
 use super::segment::{self, HEADER_BYTES};
 use super::shared::{Row, RowName, Shared};
 use crate::error::Error;
@@ -190,7 +190,7 @@ impl Run {
             ..
         } = output;
         let opened = Opened::new(file.as_ref(), path, *id, *nonce);
-        let (_, len) = seal::seal(&opened, *end)?;
+        let (_, len) = seal::seal(&opened, *end, IndexSyncs::InPieces)?;
         shared
             .disk
             .sync_dir(&shared.dir)

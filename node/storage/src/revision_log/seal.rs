@@ -28,10 +28,23 @@ pub(super) fn chunk_buffer(len: u64) -> Vec<u8> {
     vec![0; len.min(CHUNK_BYTES as u64) as usize]
 }
 
+/// How the index is synced. With small records, it is half as large as the segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IndexSyncs {
+    /// For the flusher, which would seem to hang during hundreds of syncs on a slow disk.
+    Once,
+    /// For background work, which must not delay the syncs of the write-ahead log.
+    InPieces,
+}
+
 /// Writes the footer behind the records, which end at `data_end`, then the trailer, both synced.
 /// Answers the trailer and the length of the file.
-pub(super) fn seal(segment: &Opened<'_>, data_end: u64) -> Result<(Trailer, u64), Error> {
-    let (trailer, mut writer) = write_index(segment, data_end)?;
+pub(super) fn seal(
+    segment: &Opened<'_>,
+    data_end: u64,
+    syncs: IndexSyncs,
+) -> Result<(Trailer, u64), Error> {
+    let (trailer, mut writer) = write_index(segment, data_end, syncs)?;
     let table_at = writer.position;
     let mut sums = ChunkSums::default();
     let mut buffer = chunk_buffer(table_at);
@@ -75,6 +88,7 @@ pub(super) fn seal(segment: &Opened<'_>, data_end: u64) -> Result<(Trailer, u64)
 fn write_index<'s>(
     segment: &'s Opened<'s>,
     data_end: u64,
+    syncs: IndexSyncs,
 ) -> Result<(Trailer, FrameWriter<'s>), Error> {
     let mut trailer = Trailer {
         data_end,
@@ -83,6 +97,7 @@ fn write_index<'s>(
     let mut writer = FrameWriter {
         segment,
         position: data_end,
+        syncs,
         frame: Vec::new(),
     };
     let mut block = Vec::with_capacity(INDEX_BLOCK_BYTES * 2);
@@ -354,6 +369,7 @@ impl ChunkSums {
 struct FrameWriter<'s> {
     segment: &'s Opened<'s>,
     position: u64,
+    syncs: IndexSyncs,
     frame: Vec<u8>,
 }
 
@@ -364,8 +380,7 @@ impl FrameWriter<'_> {
             out.extend_from_slice(&data_end.to_le_bytes());
             out.append(block);
         })?;
-        // The index of small records is half as large as the segment.
-        if is_sync_due(start..self.position) {
+        if self.syncs == IndexSyncs::InPieces && is_sync_due(start..self.position) {
             let synced = self.segment.file.sync();
             synced.map_err(Error::write("sync", self.segment.path))?;
         }

@@ -11,7 +11,7 @@ use super::frame::{self, APPLIED_BYTES};
 use super::manifest::Listed;
 use super::record::AppliedMark;
 use super::scan::Opened;
-use super::seal::{self, CHUNK_BYTES};
+use super::seal::{self, CHUNK_BYTES, IndexSyncs};
 use super::segment::{self, HEADER_BYTES};
 use super::shared::Shared;
 use super::{receive, recover};
@@ -370,12 +370,13 @@ fn copy_tail(dir: &Directory, at: usize, tail: &UnsealedTail) -> Result<Snapshot
     }
     // Sealing verifies every record, and so the copy.
     let opened = Opened::new(file.as_ref(), &path, tail.id, tail.nonce);
-    let (_, len) = seal::seal(&opened, tail.end).map_err(|error| match error {
-        Error::Io { .. } => Error::Aborted {
-            cause: error.to_string(),
-        },
-        other => other,
-    })?;
+    let (_, len) =
+        seal::seal(&opened, tail.end, IndexSyncs::InPieces).map_err(|error| match error {
+            Error::Io { .. } => Error::Aborted {
+                cause: error.to_string(),
+            },
+            other => other,
+        })?;
     describe(
         dir,
         at,

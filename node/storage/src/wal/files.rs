@@ -59,6 +59,9 @@ impl Files {
             standard_bytes: u64::from(standard_bytes),
             zeroed_bytes: 0,
         };
+        if names.iter().any(|name| name == TEMPORARY) {
+            files.discard_temporary();
+        }
         for number in names.iter().filter_map(|name| parse_spare(name)) {
             let path = files.path(&spare_name(number));
             let bytes = files
@@ -103,8 +106,16 @@ impl Files {
         let has_spare = self.spares.iter().any(|spare| spare.bytes >= bytes);
         if !has_spare {
             self.allocate(bytes, bytes.min(self.zeroed_bytes + UNSYNCED_BYTES_MAX))?;
+        } else if self.zeroed_bytes > 0 {
+            self.discard_temporary();
         }
         Ok(has_spare)
+    }
+
+    /// Removes an incomplete spare file. If that fails, the next allocation starts it over.
+    fn discard_temporary(&mut self) {
+        self.zeroed_bytes = 0;
+        let _ = self.disk.remove(&self.path(TEMPORARY));
     }
 
     /// Allocates a file of `bytes` up to `end`. If that completes it, it becomes a spare file.
@@ -113,13 +124,15 @@ impl Files {
         let start = std::mem::take(&mut self.zeroed_bytes).min(end);
         let temporary = self.path(TEMPORARY);
         let shown = || self.disk.display(&temporary);
-        let no_space = || Error::NoSpace {
+        let no_space = Error::NoSpace {
             path: self.disk.display(&self.dir),
             bytes,
         };
         if !has_room(&*self.disk, bytes - start).context("check the capacity of", shown)? {
-            self.zeroed_bytes = start;
-            return Err(no_space());
+            if start > 0 {
+                self.discard_temporary();
+            }
+            return Err(no_space);
         }
         let file = self
             .disk
@@ -130,11 +143,9 @@ impl Files {
             if !is_full(&error) {
                 return Err(Error::io("allocate", shown(), error));
             }
-            // The file has no name that anything looks for: failing to remove it costs only room,
-            // and the next attempt starts it over.
             drop(file);
-            let _ = self.disk.remove(&temporary);
-            return Err(no_space());
+            self.discard_temporary();
+            return Err(no_space);
         }
         file.sync_all().context("sync", shown)?;
         drop(file);

@@ -2,7 +2,7 @@
 
 use super::harness::{DIR, Machine, small};
 use crate::revision_log::{Compacted, Error, Fed, MetaKind, Options};
-use quorate_base::env::sim::{Loss, SimDisk};
+use quorate_base::env::sim::{Latency, Loss, SimDisk};
 use quorate_raft::LogIndex;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -61,6 +61,43 @@ fn a_paused_compactor_reports_its_work_and_writes_nothing() {
     }
     assert!(!compactor.has_work());
     machine.check_values();
+}
+
+#[test]
+fn a_large_index_is_synced_in_pieces_only_in_the_background() {
+    let (disk, segment_bytes) = (SimDisk::new(0), 16 << 20);
+    let mut machine = Machine::open_with(
+        &disk,
+        Options {
+            segment_bytes,
+            ..small()
+        },
+    )
+    .unwrap();
+    // The cost then counts the syncs.
+    disk.set_latency(Latency {
+        write_ns: 0,
+        sync_ns: 1,
+        jitter_ns: 0,
+    });
+    for key in 0..1100 {
+        machine.put(&format!("{:016000}", key % 700), b"");
+    }
+    machine.mark();
+    machine.flush().unwrap();
+    let syncs = disk.take_cost_ns();
+    assert!(
+        syncs < 16,
+        "the flusher has sealed a segment with {syncs} syncs"
+    );
+    machine.compact(machine.revision);
+    machine.mark();
+    machine.flush().unwrap();
+    disk.take_cost_ns();
+    machine.compact_fully().unwrap();
+    // The records and the index each have 42 pieces.
+    let syncs = disk.take_cost_ns();
+    assert!(syncs >= 2 * 42, "{syncs}");
 }
 
 #[test]
