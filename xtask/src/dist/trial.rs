@@ -29,7 +29,13 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
     // Cargo verifies each package by building it, which leaves the binary in the target directory.
     let built = shell::target().join("dist-crates");
     let target = format!("--target-dir={}", built.display());
-    shell::run("cargo", &["package", "--workspace", "--locked", &target])?;
+    // A package lacks the workspace's profiles, which turn off these two slow defaults.
+    let profile = [
+        "--config=profile.dev.debug=false",
+        "--config=profile.dev.incremental=false",
+    ];
+    let package = ["package", "--workspace", "--locked", &target];
+    shell::run("cargo", &[&package[..], &profile].concat())?;
     up_once("the packaged crates", &built.join("debug/quorate"))?;
 
     let (url, root) = (

@@ -51,7 +51,7 @@ impl Uploader {
             unix_ms: 0,
         };
         if let (Some(_), Some(revision)) = (record.timeline, record.restored) {
-            return self.start(survey, origin(Kind::Restored, revision), None);
+            return self.start(survey, &record, origin(Kind::Restored, revision), None);
         }
         let Some((listed, frontier)) = listed.and_then(|it| Some((it, Frontier::of(it, None)?)))
         else {
@@ -59,9 +59,9 @@ impl Uploader {
             let gap = gap.map(|it| format!("timeline {} was deleted", it.timeline));
             return match (record.timeline, record.origin) {
                 (Some(name), _) if fits => self.begin(survey, name, record.origin, gap),
-                (_, Some(origin)) if is_own => self.start(survey, origin, gap),
-                (Some(_), _) => self.start(survey, origin(Kind::Diverged, 0), gap),
-                (None, _) => self.start(survey, origin(Kind::Created, 0), gap),
+                (_, Some(origin)) if is_own => self.start(survey, &record, origin, gap),
+                (Some(_), _) => self.start(survey, &record, origin(Kind::Diverged, 0), gap),
+                (None, _) => self.start(survey, &record, origin(Kind::Created, 0), gap),
             };
         };
         let (name, end) = (frontier.timeline, frontier.end);
@@ -72,12 +72,12 @@ impl Uploader {
         }
         if let Some(revision) = self.divergence(log, listed, is_own)? {
             let why = format!("timeline {name} has changes that this cluster does not have");
-            return self.start(survey, origin(Kind::Diverged, revision), Some(why));
+            return self.start(survey, &record, origin(Kind::Diverged, revision), Some(why));
         }
         let now = self.shared.handle.time();
         if now.is_settled && end.unix_ms > now.unix_ms + CLOCK_TOLERANCE_MS {
             mark!("backup: the archive is dated ahead");
-            return self.start(survey, origin(Kind::Retimed, end.revision), None);
+            return self.start(survey, &record, origin(Kind::Retimed, end.revision), None);
         }
         self.frontier = Some(frontier).filter(|_| fits);
         // A log proves that this cluster still runs, which voids any claim that it has ended.
@@ -89,7 +89,7 @@ impl Uploader {
         let gap = fits.then(|| {
             format!("the leader does not have the changes that follow {end} in timeline {name}")
         });
-        self.start(survey, origin(Kind::Continued, end.revision), gap)
+        self.start(survey, &record, origin(Kind::Continued, end.revision), gap)
     }
 
     /// Takes over a timeline that version 0.1.1 has started for this cluster. Returns the record.
@@ -100,7 +100,7 @@ impl Uploader {
         });
         match found.and_then(|it| Frontier::of(it, None)) {
             Some(it) if relation(survey.log, it.end.position)? == Relation::Contains => {
-                self.shared.change_record(|record| {
+                self.shared.change_record(&record, |record| {
                     (record.timeline, record.origin) = (Some(it.timeline), None);
                     record.restored = None;
                 })
@@ -145,6 +145,7 @@ impl Uploader {
     fn start(
         &mut self,
         survey: &Survey<'_>,
+        seen: &Record,
         origin: Origin,
         gap: Option<String>,
     ) -> Result<bool, Error> {
@@ -165,7 +166,7 @@ impl Uploader {
             );
         }
         let origin = Some(Origin { unix_ms, ..origin });
-        self.shared.change_record(|record| {
+        self.shared.change_record(seen, |record| {
             (record.timeline, record.origin, record.restored) = (Some(name), origin, None);
         })?;
         self.report_gap(name, gap);

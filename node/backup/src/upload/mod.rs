@@ -363,19 +363,25 @@ impl Shared {
         Record::parse(&text.unwrap_or_default())
     }
 
-    /// Changes the record in the replicated state, and returns it.
-    fn change_record(&self, change: impl FnOnce(&mut Record)) -> Result<Record, Error> {
+    /// Changes the record in the replicated state, and returns it. `seen` is the record on which
+    /// the caller has based its decision. Another leader may have started a timeline since then.
+    fn change_record(
+        &self,
+        seen: &Record,
+        change: impl FnOnce(&mut Record),
+    ) -> Result<Record, Error> {
         let changed = async {
-            self.handle.read_barrier().await?;
-            let mut record = self.record();
+            self.handle.read_barrier().await.ok()?;
+            let mut record = Some(self.record()).filter(|it| it.timeline == seen.timeline)?;
             change(&mut record);
             let stored = self.handle.set_backup_record(record.to_string()).await;
-            stored.map(|()| record)
+            stored.ok().map(|()| record)
         };
         let result = wait_for(&mut pin!(changed), 2 * BARRIER_TIMEOUT);
-        let why = "the leader cannot record the state of the backup, because it cannot commit";
+        let why = "the leader cannot record the state of the backup, because it cannot commit or \
+                   has been replaced";
         result
-            .and_then(Result::ok)
+            .flatten()
             .ok_or_else(|| Error::Member(why.to_owned()))
     }
 

@@ -173,10 +173,9 @@ impl Uploader {
         if lag_ms > 0 && self.shared.record().behind_ms.is_none() {
             let since_ms = self.shared.handle.time().unix_ms.saturating_sub(lag_ms);
             // The next failure tries again.
-            drop(
-                self.shared
-                    .change_record(|it| it.behind_ms = it.behind_ms.or(Some(since_ms))),
-            );
+            drop(self.shared.change_record(&self.shared.record(), |it| {
+                it.behind_ms = it.behind_ms.or(Some(since_ms))
+            }));
         }
     }
 
@@ -254,7 +253,8 @@ impl Uploader {
         }
         self.shared.state.lock().caught_up_ms = now_ms;
         if self.shared.record().behind_ms.is_some() {
-            self.shared.change_record(|it| it.behind_ms = None)?;
+            self.shared
+                .change_record(&self.shared.record(), |it| it.behind_ms = None)?;
         }
         self.start_base(archive, self.frontier, signals, now_ms)
     }

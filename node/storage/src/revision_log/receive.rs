@@ -73,7 +73,7 @@ pub struct SnapshotReceiver {
 struct Part {
     path: String,
     present: Vec<bool>,
-    /// It is a link to a [`Verified`] segment, so it is not read.
+    /// It has been read back, or is a link to a [`Verified`] segment, so it is not read again.
     is_trusted: bool,
 }
 
@@ -203,7 +203,7 @@ impl SnapshotReceiver {
         let mut offset = place.offset;
         if self.is_restore {
             file.write_all_at(bytes, offset).map_err(failed)?;
-            // This starts to write the pages without waiting for them. `verify` syncs the file.
+            // This starts to write the pages without waiting. `verify_part` syncs the file.
             return file.drop_cache(offset, bytes.len() as u64).map_err(failed);
         }
         for piece in bytes.chunks(UNSYNCED_BYTES_MAX as usize) {
@@ -234,6 +234,15 @@ impl SnapshotReceiver {
         while let Some(place) = self.contents.place(number) {
             self.write_chunk(self.id, number, &read(1 + place.len)?)?;
             number += 1;
+            // The caller can download the next chunks while a complete file is read back.
+            if self
+                .contents
+                .place(number)
+                .is_none_or(|next| next.file != place.file)
+            {
+                self.verify_part(place.file, &mut || Ok(()))?;
+                self.parts[place.file].is_trusted = true;
+            }
         }
         Ok(())
     }
