@@ -64,6 +64,49 @@ async fn a_client_that_answers_no_ping_is_let_go() {
     until("it is gone", async || connections() == 2).await;
 }
 
+/// Reads HTTP/2 frames until one of this kind arrives. A GOAWAY fails the test.
+async fn await_frame(socket: &mut TcpStream, kind: u8) {
+    let mut header = [0xff; 9];
+    while header[3] != kind {
+        socket.read_exact(&mut header).await.unwrap();
+        let mut body = vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))];
+        socket.read_exact(&mut body).await.unwrap();
+        assert_ne!(header[3], 7, "{}", String::from_utf8_lossy(&body));
+    }
+}
+
+#[tokio::test]
+async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
+    let lone = Lone::configured(TempDir::new().unwrap(), |_| {}).await;
+    let mut socket = TcpStream::connect(lone.node.client_addrs()[0])
+        .await
+        .unwrap();
+    let (data, headers, reset, settings, ping) = (0, 1, 3, 4, 6);
+    let frame = |kind: u8, stream: u32, body: &[u8]| {
+        let flags = if kind == headers { 4 } else { 0 };
+        let length = u32::try_from(body.len()).unwrap().to_be_bytes();
+        [&length[1..], &[kind, flags], &stream.to_be_bytes(), body].concat()
+    };
+    let mut sent = [
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
+        frame(settings, 0, b""),
+    ]
+    .concat();
+    let streams = (1..400).step_by(2);
+    let put = b"\x83\x86\x04\x14/etcdserverpb.KV/Put\x0f\x10\x10application/grpc";
+    for stream in streams.clone() {
+        sent.extend(frame(headers, stream, put));
+        // This announces a message of 2 GiB.
+        sent.extend(frame(data, stream, b"\0\x7f\xff\xff\xff"));
+        socket.write_all(&std::mem::take(&mut sent)).await.unwrap();
+        await_frame(&mut socket, reset).await;
+    }
+    sent.extend(streams.flat_map(|stream| frame(data, stream, &[0; 300]).repeat(10)));
+    sent.extend(frame(ping, 0, &[0; 8]));
+    socket.write_all(&sent).await.unwrap();
+    await_frame(&mut socket, ping).await;
+}
+
 #[tokio::test]
 async fn a_call_that_its_client_traces_reaches_the_collector_without_its_value() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -267,7 +267,11 @@ fn http2_settings(streams: u32) -> h2::server::Builder {
         .max_concurrent_streams(streams.clamp(1, CONCURRENT_STREAMS_MAX))
         // Clients cancel many calls at once when a deadline passes. `ClientIo` limits how many
         // frames are read before calls are accepted.
-        .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize);
+        .max_pending_accept_reset_streams(CONCURRENT_STREAMS_MAX as usize)
+        // The rest of a rejected request is still on its way. Data on a forgotten stream counts as
+        // an error, and 1,024 errors close the connection with all of its calls.
+        .max_concurrent_reset_streams(CONCURRENT_STREAMS_MAX as usize)
+        .reset_stream_duration(HEAD_TIMEOUT);
     builder
 }
 

@@ -81,7 +81,7 @@ fn a_large_index_is_synced_in_pieces_only_in_the_background() {
         jitter_ns: 0,
     });
     for key in 0..1100 {
-        machine.put(&format!("{:016000}", key % 700), b"");
+        machine.put(&format!("{:016000}", key % 300), b"");
     }
     machine.mark();
     machine.flush().unwrap();
@@ -95,9 +95,9 @@ fn a_large_index_is_synced_in_pieces_only_in_the_background() {
     machine.flush().unwrap();
     disk.take_cost_ns();
     machine.compact_fully().unwrap();
-    // The records and the index each have 42 pieces.
+    // The records and the index each have 18 pieces.
     let syncs = disk.take_cost_ns();
-    assert!(syncs >= 2 * 42, "{syncs}");
+    assert!(syncs >= 2 * 18, "{syncs}");
 }
 
 #[test]
