@@ -13,8 +13,8 @@ pub(super) const KEY_BYTES: u64 = 8;
 /// A version, in the index and in the journal. Every live key also counts the version that will
 /// delete it, so that deleting keys never needs more memory than the estimate.
 pub(super) const VERSION_BYTES: u64 = 120;
-/// A lease and its timer.
-pub(super) const LEASE_BYTES: u64 = 224;
+/// A lease and its timer at their peak during a restart, and its part of a list of all leases.
+pub(super) const LEASE_BYTES: u64 = 336;
 /// The attachment of a key to a lease, besides a copy of the key.
 pub(super) const ATTACHED_BYTES: u64 = 128;
 /// A row, such as that of a lease. The revision log tracks it until its records are rewritten.

@@ -13,9 +13,10 @@ use std::sync::Arc;
 /// In seconds, as in etcd.
 const TTL_MAX: i64 = 9_000_000_000;
 
-/// The memory that a key and an ID take in a response, besides the bytes of the key.
+/// The memory that a key takes in a response, besides its own bytes.
 const KEY_BYTES: u64 = 32;
-const ID_BYTES: u64 = 16;
+/// The memory that an ID takes in a list of leases, including its encoding.
+const ID_BYTES: usize = 32;
 
 /// How a lease stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,8 +156,10 @@ impl Call<'_> {
         if let Some(keyspace) = entered.scope.keyspace() {
             reader = Arc::new(reader.confined_to(Arc::clone(keyspace)));
         }
-        let count = reader.visible_lease_ids().len() as u64;
-        let _reserved = reserve(self.client, count * ID_BYTES).await?;
+        // The state's budget includes this list, so it only waits for other large responses.
+        let bytes = reader.visible_lease_ids().len() * ID_BYTES;
+        let reserved = self.client.unsent.wait(bytes).await;
+        let _reserved = reserved.ok_or(errors::TOO_MANY_REQUESTS)?;
         Ok((reader.revision(), reader.visible_lease_ids()))
     }
 }
