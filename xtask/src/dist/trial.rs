@@ -7,6 +7,15 @@ use std::path::Path;
 
 /// The default ports may belong to a cluster of the developer.
 const BASE_PORT: &str = "--base-port=24990";
+/// The crates that only develop and test Quorate.
+const UNPUBLISHED: [&str; 6] = [
+    "e2e",
+    "quorate-fuzz",
+    "quorate-sim",
+    "quorate-support",
+    "workspace-hack",
+    "xtask",
+];
 
 pub fn run(archive: &Path, package: &Path) -> Result<()> {
     let unpacked = fresh("dist-trial")?;
@@ -35,7 +44,11 @@ pub fn run(archive: &Path, package: &Path) -> Result<()> {
         "--config=profile.dev.incremental=false",
     ];
     let package = ["package", "--workspace", "--locked", &target];
-    shell::run("cargo", &[&package[..], &profile].concat())?;
+    let excluded = UNPUBLISHED.map(|name| ["--exclude", name]);
+    shell::run(
+        "cargo",
+        &[&package[..], &profile, excluded.as_flattened()].concat(),
+    )?;
     up_once("the packaged crates", &built.join("debug/quorate"))?;
 
     let (url, root) = (
