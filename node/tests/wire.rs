@@ -65,14 +65,15 @@ async fn a_client_that_answers_no_ping_is_let_go() {
 }
 
 /// Reads HTTP/2 frames until one of this kind arrives. A GOAWAY fails the test.
-async fn await_frame(socket: &mut TcpStream, kind: u8) {
+async fn await_frame(socket: &mut TcpStream, kind: u8) -> std::io::Result<()> {
     let mut header = [0xff; 9];
     while header[3] != kind {
-        socket.read_exact(&mut header).await.unwrap();
+        socket.read_exact(&mut header).await?;
         let mut body = vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))];
-        socket.read_exact(&mut body).await.unwrap();
+        socket.read_exact(&mut body).await?;
         assert_ne!(header[3], 7, "{}", String::from_utf8_lossy(&body));
     }
+    Ok(())
 }
 
 #[tokio::test]
@@ -99,12 +100,12 @@ async fn late_data_of_many_rejected_requests_keeps_the_connection_open() {
         // This announces a message of 2 GiB.
         sent.extend(frame(data, stream, b"\0\x7f\xff\xff\xff"));
         socket.write_all(&std::mem::take(&mut sent)).await.unwrap();
-        await_frame(&mut socket, reset).await;
+        await_frame(&mut socket, reset).await.unwrap();
     }
     sent.extend(streams.flat_map(|stream| frame(data, stream, &[0; 300]).repeat(10)));
     sent.extend(frame(ping, 0, &[0; 8]));
     socket.write_all(&sent).await.unwrap();
-    await_frame(&mut socket, ping).await;
+    await_frame(&mut socket, ping).await.unwrap();
 }
 
 #[tokio::test]

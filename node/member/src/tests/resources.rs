@@ -150,11 +150,17 @@ fn members_rewrite_segments_in_turns_and_a_stalled_one_does_not_keep_its_turn() 
     let leader = cluster.await_leader();
     let value = "v".repeat(8 << 10);
     // Too little becomes obsolete to make the rewriting urgent.
-    let puts = (0..100)
-        .chain(0..30)
-        .map(|key| cluster.put(leader, &format!("k{key}"), &value));
-    let revision = puts.last().unwrap().revision;
+    for key in (0..100).chain(0..30) {
+        cluster.put(leader, &format!("k{key}"), &value);
+    }
+    // After two more flushes, the segments are sealed and the stall cannot interrupt that.
     let stalled = (leader + 1) % 3;
+    let [_, revision] = [(); 2].map(|()| {
+        let revision = cluster.put(stalled, "last", "x").revision;
+        let log = cluster.handle(stalled).reader().unwrap().log();
+        cluster.wait_for("a flush", || log.durable().1 >= revision.0.cast_unsigned());
+        revision
+    });
     cluster.gate(stalled).close("history/");
     let compaction = cluster.block_on(cluster.handle(leader).propose(Op::Compact(Compact {
         revision,
