@@ -31,13 +31,18 @@ use crate::platform::restore::Source;
 pub(super) type Client = AdminClient<Connection>;
 
 /// Who a node is: answered from memory, so that silence means trouble.
-pub(super) const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const IDENTITY_TIMEOUT: Duration = short_timeout(500);
 
 /// A linearizable read: longer than an election may take is no use to a pass.
-pub(super) const MEMBERSHIP_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(super) const MEMBERSHIP_TIMEOUT: Duration = short_timeout(1_500);
 
 /// A change of the membership, a join, a transfer.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The members of unit tests share the operator's thread, so a pause of that thread silences them.
+const fn short_timeout(ms: u64) -> Duration {
+    Duration::from_millis(if cfg!(test) { 3_000 } else { ms })
+}
 
 /// Entries a member may lack and still count as caught up.
 const LAG_MAX: u64 = 1_024;
