@@ -21,8 +21,6 @@ use std::sync::Arc;
 const IDENTITY_FILE: &str = "identity";
 /// The names of the two copies of the identity file.
 pub const FILES: [&str; 2] = [IDENTITY_FILE, "identity.copy"];
-/// Directory names that tell an etcd data directory.
-const ETCD_DIR: &str = "member";
 /// Directories of ours that only exist beside an identity.
 const LOG_DIR: &str = "wal";
 /// Begins the name of the directory that holds what a removed member has left.
@@ -511,14 +509,6 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
         return Err(Error::LostPromise {
             path: disk.display(""),
             why: "the write-ahead log exists, but the identity file is missing".to_owned(),
-        });
-    }
-    if exists(ETCD_DIR)? {
-        return Err(Error::Foreign {
-            path: disk.display(""),
-            found: "is an etcd data directory".to_owned(),
-            remedy: "Use an empty directory, and import the etcd data from a snapshot \
-                     (docs/migrate.md).",
         });
     }
     let directory_id = random_id(rng);

@@ -133,7 +133,7 @@ pub fn inspect(disk: &dyn Disk, dir: &str) -> Result<Report, Error> {
 }
 
 /// The log's ID as its segments have it, for a directory without a good identity.
-fn log_id_of_segments(disk: &dyn Disk, dir: &str) -> Result<[u8; 16], Error> {
+pub(crate) fn log_id_of_segments(disk: &dyn Disk, dir: &str) -> Result<[u8; 16], Error> {
     let shown = || disk.display(dir);
     if !disk.exists(dir).context("look for", shown)? {
         return Ok([0; 16]);

@@ -3,6 +3,7 @@
 //! ```text
 //! data directory
 //! |- lock        admits one process at a time
+//! |- member      keeps etcd from starting here
 //! |- identity    cluster, member ID and incarnation (two copies)
 //! |- peers       latest known incarnation of each peer (two copies)
 //! |- wal/        Raft log, term and vote
@@ -30,12 +31,14 @@
 pub mod archive;
 mod error;
 pub mod format;
+pub mod guard;
 mod identity;
 pub mod inspect;
 mod lock;
 pub mod peers;
 pub mod recovery;
 pub mod revision_log;
+pub mod salvage;
 pub mod space;
 #[cfg(test)]
 mod tests;

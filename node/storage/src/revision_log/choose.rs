@@ -11,6 +11,8 @@ use std::sync::atomic::Ordering;
 
 /// A segment is rewritten when this share of it is dead, in percent.
 const DEAD_PERCENT_MIN: u64 = 30;
+/// The same while a caller waits for the space.
+pub(super) const DEAD_PERCENT_URGENT: u64 = 10;
 /// A segment with less than this part of a full one alive is joined with a neighbour like it.
 const SMALL_SHARE: u64 = 4;
 
@@ -32,13 +34,7 @@ pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Ch
     let view = shared.view.read();
     let weighed: Vec<Weight> = sealed
         .iter()
-        .map(|listed| {
-            Weight::of(
-                listed,
-                &view.segments[&listed.id],
-                shared.options.segment_bytes,
-            )
-        })
+        .map(|listed| Weight::of(listed, &view.segments[&listed.id], shared))
         .collect();
     let (mut floor, mut blocker) = (u64::MAX, None);
     for (at, (listed, weight)) in sealed.iter().zip(&weighed).enumerate() {
@@ -82,27 +78,32 @@ struct Weight {
     hiding: u64,
     /// So little is live that it is joined with a small neighbour.
     is_small: bool,
+    dead_percent_min: u64,
 }
 
 impl Weight {
-    fn of(listed: &Listed, segment: &Segment, full: u64) -> Self {
+    fn of(listed: &Listed, segment: &Segment, shared: &Shared) -> Self {
         let dead = segment.dead.load(Ordering::Relaxed).min(listed.len);
         let hiding = segment
             .hiding
             .load(Ordering::Relaxed)
             .min(listed.len - dead);
-        let is_small = listed.len - dead < full / SMALL_SHARE;
+        let is_small = listed.len - dead < shared.options.segment_bytes / SMALL_SHARE;
         Self {
             len: listed.len,
             dead,
             hiding,
             is_small,
+            dead_percent_min: match shared.is_defragmenting() {
+                true => DEAD_PERCENT_URGENT,
+                false => DEAD_PERCENT_MIN,
+            },
         }
     }
 
     /// Whether getting rid of so many bytes is worth rewriting the segment.
     fn is_worth_rewriting(&self, bytes: u64) -> bool {
-        bytes * 100 >= self.len * DEAD_PERCENT_MIN
+        bytes * 100 >= self.len * self.dead_percent_min
     }
 
     fn live(&self) -> u64 {

@@ -55,6 +55,15 @@ impl Packed<'_> {
     }
 }
 
+/// Appends a record to `out`, for [`unpack_records`].
+pub fn pack_record(record: &Record<'_>, out: &mut Vec<u8>) {
+    let mut bytes = Vec::with_capacity(64);
+    frame::encode_record(&mut bytes, 0, 0, record);
+    let header = frame::decode_header(&bytes, 0, 0).expect("the frame was just encoded");
+    let body = &bytes[frame::HEADER_BYTES..][..header.body_len as usize];
+    Packed { header, body }.write(out);
+}
+
 /// Decodes a sequence of packed records. Returns `None` if it is malformed or has an unknown kind.
 pub fn unpack_records(mut bytes: &[u8]) -> Option<Vec<Record<'_>>> {
     let mut records = Vec::new();

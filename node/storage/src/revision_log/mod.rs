@@ -26,6 +26,7 @@
 //! | `recover` | Recovery to the last complete mark |
 //! | `read` | Reading records under a pin |
 //! | `choose`, `rewrite`, `compact` | Rewriting segments without obsolete records |
+//! | `defragment` | Rewriting them sooner, on request |
 //! | `scrub` | Rereading sealed segments to detect damage |
 //! | `snapshot`, `receive` | Sending and receiving the log in chunks |
 //! | `feed`, `hold` | Reading records in order for a backup, and keeping them until it has them |
@@ -40,6 +41,7 @@
 
 mod choose;
 mod compact;
+mod defragment;
 mod feed;
 mod flush;
 mod frame;
@@ -65,7 +67,8 @@ mod watermark;
 mod tests;
 
 pub use compact::{Compacted, Compactor, KeyIndex, Moved};
-pub use feed::{Fed, Packed, Place, unpack_records};
+pub use defragment::{Defragmentation, Pending};
+pub use feed::{Fed, Packed, Place, pack_record, unpack_records};
 pub use frame::META_BYTES_MAX;
 pub use hold::Hold;
 pub use peek::peek_row;
@@ -75,6 +78,7 @@ pub use receive::{SnapshotReceiver, Verified};
 pub use record::{AppliedMark, Location, MetaKind, Record, Recovered, Revision, Stored};
 pub use scrub::{Scrubbed, Scrubber};
 pub use snapshot::{Snapshot, SnapshotId, Snapshotter};
+pub use watermark::forget_watermark;
 
 pub use crate::error::Error;
 
@@ -249,7 +253,8 @@ impl RevisionLog {
         self.push();
         self.mark = mark;
         let (segment, end, compacted) = (self.active.id, self.end, self.compacted);
-        let next = (end >= self.shared.options.segment_bytes).then(|| self.roll(mark));
+        let is_full = end >= self.shared.options.segment_bytes;
+        let next = (is_full || self.shared.seals_early(&self.active, end)).then(|| self.roll(mark));
         self.announce(MarkPoint {
             segment,
             end,

@@ -8,7 +8,7 @@
 
 use super::Sizes;
 use super::frame;
-use super::record::{Location, Stored};
+use super::record::{Location, MetaKind, Stored};
 use super::segment::Segment;
 use super::shared::Shared;
 use super::snapshot::Snapshotter;
@@ -61,6 +61,15 @@ impl LogReader {
     /// Returns the number of rows that the log tracks in memory, including deleted ones.
     pub fn row_count(&self) -> u64 {
         self.shared.rows.lock().len() as u64
+    }
+
+    /// Returns the location of every row of the other kinds. Hold a pin from before this call.
+    pub fn rows_except(&self, kind: MetaKind) -> Vec<Location> {
+        let rows = self.shared.rows.lock();
+        let wanted = rows
+            .iter()
+            .filter(|(name, row)| name.kind() != kind && !row.gone);
+        wanted.map(|(_, row)| row.newest).collect()
     }
 
     /// Returns a handle that creates snapshots of this log from any thread.

@@ -181,6 +181,7 @@ fn assemble(
         damage: OnceLock::new(),
         suspicion: AtomicBool::new(false),
         rows: Mutex::new(rows),
+        defragmenting: AtomicU32::new(0),
         hold: OnceLock::new(),
     });
     RevisionLog::assemble(shared, active, end, mark, compacted)

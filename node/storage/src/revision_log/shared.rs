@@ -47,6 +47,8 @@ pub(super) struct Shared {
     /// A read has failed, though nothing was found damaged: the scrub is to look.
     pub suspicion: AtomicBool,
     pub rows: Mutex<Rows>,
+    /// The number of callers that wait for space to be reclaimed.
+    pub defragmenting: AtomicU32,
     /// Set if the member backs up continuously.
     pub hold: OnceLock<Arc<Hold>>,
 }
@@ -108,6 +110,10 @@ pub(super) type Rows = BTreeMap<RowName, Row>;
 pub(super) struct RowName(MetaKind, bool, u64, Box<[u8]>);
 
 impl RowName {
+    pub const fn kind(&self) -> MetaKind {
+        self.0
+    }
+
     pub fn new(kind: MetaKind, key: &[u8]) -> Self {
         match key.split_first_chunk() {
             Some((first, rest)) => Self(kind, true, u64::from_le_bytes(*first), rest.into()),

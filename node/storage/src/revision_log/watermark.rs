@@ -37,6 +37,18 @@ fn name(dir: &str) -> String {
     format!("{dir}/WATERMARK")
 }
 
+/// Removes the watermark from a copy of a log. If the log was written during the copy, the
+/// watermark can be newer than the segments.
+pub fn forget_watermark(disk: &dyn Disk, dir: &str) -> Result<(), Error> {
+    for file in disk.list(dir).map_err(Error::read(dir))? {
+        let path = format!("{dir}/{file}");
+        if path.starts_with(&name(dir)) {
+            disk.remove(&path).map_err(Error::write("remove", &path))?;
+        }
+    }
+    Ok(())
+}
+
 /// Opens or creates the watermark, and answers what it claims.
 pub(super) fn open(disk: &dyn Disk, dir: &str) -> Result<(Claim<Durable>, Option<Durable>), Error> {
     let found = Found::read(disk, &name(dir), None, OpenMode::Existing)?;

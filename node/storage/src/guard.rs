@@ -1,0 +1,104 @@
+//! Keeps etcd and Quorate from ignoring each other's data in one directory.
+//!
+//! etcd keeps its data in the subdirectory `member`, and starts with an empty store if that is
+//! missing. A regular file with that name makes it fail instead. etcd's procedures also delete and
+//! replace `member`. That does not change our data, so the member stops and reports it.
+
+use crate::error::{Error, IoContext};
+use crate::identity;
+use quorate_base::env::{Disk, OpenMode};
+use std::io::{self, ErrorKind};
+
+const GUARD: &str = "member";
+/// Records that the guard was created, because directories of earlier versions have none.
+const WITNESS: &str = "member.txt";
+const TEXT: &str = "This is a Quorate data directory. The file \"member\" keeps etcd from starting \
+    here with an empty store.\nTo move the data to etcd, see docs/migrate.md.\n";
+
+/// Rejects a directory that holds etcd's data, or whose guard was deleted.
+///
+/// # Errors
+/// [`Error::Foreign`]. Other faults are left to [`crate::DataDir::open`].
+pub fn check(disk: &dyn Disk) -> Result<(), Error> {
+    let exists = |name| disk.exists(name).unwrap_or(false);
+    let is_ours = identity::FILES.into_iter().any(exists);
+    let is_gone = match disk.list(GUARD) {
+        Ok(names) => names.is_empty().then_some(true),
+        Err(error) => Some(error.kind() == ErrorKind::NotFound),
+    };
+    let (found, remedy) = match (is_gone, is_ours) {
+        (None, false) => (
+            "is an etcd data directory",
+            "Use an empty directory, and import the etcd data from a snapshot (docs/migrate.md).",
+        ),
+        (None, true) => (
+            "holds Quorate's data, and etcd's data in its subdirectory \"member\"",
+            "Move that subdirectory out. To serve etcd's data, run `quorate snapshot restore \
+             member/snap/db --skip-hash-check` for an empty directory. To keep Quorate's data, \
+             create an empty file named \"member\".",
+        ),
+        (Some(true), true) if exists(WITNESS) => (
+            "has lost its file \"member\". etcd's procedures delete that path to wipe a member, but \
+             Quorate's data is still here",
+            "To wipe this member, delete everything in the directory. To keep its data, create an \
+             empty file named \"member\".",
+        ),
+        (Some(_), _) => return Ok(()),
+    };
+    Err(Error::Foreign {
+        path: disk.display(""),
+        found: found.to_owned(),
+        remedy,
+    })
+}
+
+/// Creates the guard unless it exists. Call it after the identity file is durable, because earlier
+/// versions take a directory with only the guard for etcd's.
+///
+/// # Errors
+/// [`Error::Io`], for example on a full disk.
+pub fn create(disk: &dyn Disk) -> Result<(), Error> {
+    let create = |name| -> io::Result<()> {
+        if disk.list(name).is_ok() {
+            disk.remove_dir(name)?;
+        }
+        if !disk.exists(name)? {
+            let file = disk.open(name, OpenMode::CreateNew)?;
+            disk.sync_dir("")?;
+            file.write_all_at(TEXT.as_bytes(), 0)?;
+        }
+        Ok(())
+    };
+    [GUARD, WITNESS]
+        .into_iter()
+        .try_for_each(|name| create(name).context("create", || disk.display(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_base::env::real::RealDisk;
+    use std::fs;
+
+    #[test]
+    fn etcds_data_and_a_deleted_guard_are_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, guard) = (RealDisk::new(dir.path()), dir.path().join(GUARD));
+        let rejection = || check(&disk).unwrap_err().to_string();
+        fs::create_dir_all(guard.join("snap")).unwrap();
+        assert!(rejection().contains("is an etcd data directory"));
+        fs::write(dir.path().join("identity"), "").unwrap();
+        assert!(rejection().contains("and etcd's data"));
+
+        fs::remove_dir(guard.join("snap")).unwrap();
+        check(&disk).unwrap();
+        create(&disk).unwrap();
+        assert!(guard.is_file(), "it replaces an empty directory");
+        check(&disk).unwrap();
+
+        fs::remove_file(&guard).unwrap();
+        assert!(rejection().contains("delete everything"));
+        fs::write(&guard, "").unwrap();
+        check(&disk).unwrap();
+    }
+}

@@ -1,0 +1,70 @@
+//! Reclaims obsolete records sooner than usual, for a caller that waits for the space.
+//!
+//! The compactor does the work. While a [`Defragmentation`] exists, it rewrites segments with fewer
+//! obsolete records, and the next mark seals the active segment if that has enough of them.
+
+use super::choose::{Choice, DEAD_PERCENT_URGENT, choose};
+use super::read::LogReader;
+use super::segment::Segment;
+use super::shared::Shared;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A request to reclaim space, which lasts until it is dropped.
+pub struct Defragmentation(Arc<Shared>);
+
+/// What a [`Defragmentation`] waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pending {
+    /// The active segment must be sealed, which takes another mark.
+    Mark,
+    /// The compactor has sealed segments to rewrite.
+    Rewrite,
+}
+
+impl LogReader {
+    /// Starts to reclaim space.
+    pub fn defragment(&self) -> Defragmentation {
+        self.shared.defragmenting.fetch_add(1, Ordering::Relaxed);
+        Defragmentation(Arc::clone(&self.shared))
+    }
+
+    /// Returns whether a [`Defragmentation`] exists.
+    pub fn is_defragmenting(&self) -> bool {
+        self.shared.is_defragmenting()
+    }
+}
+
+impl Defragmentation {
+    /// Returns the remaining work, given the revision up to which the key index is pruned. It can
+    /// wait for the disk.
+    pub fn pending(&self, pruned: u64) -> Option<Pending> {
+        let (shared, _pin) = (&self.0, LogReader::new(Arc::clone(&self.0)).pin());
+        let manifest = shared.manifest.lock().clone();
+        let active = Arc::clone(&shared.view.read().segments[&manifest.active().id]);
+        if shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {
+            return Some(Pending::Mark);
+        }
+        (choose(shared, &manifest, pruned) != Choice::Nothing).then_some(Pending::Rewrite)
+    }
+}
+
+impl Drop for Defragmentation {
+    fn drop(&mut self) {
+        self.0.defragmenting.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    pub fn is_defragmenting(&self) -> bool {
+        self.defragmenting.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns whether the active segment, which has `len` bytes, is sealed before it is full.
+    pub fn seals_early(&self, active: &Segment, len: u64) -> bool {
+        let dead = || active.dead.load(Ordering::Relaxed);
+        // Renewed leases and other rows leave a few obsolete bytes in every new segment.
+        let dead_min = (len * DEAD_PERCENT_URGENT / 100).max(self.options.segment_bytes / 256);
+        self.is_defragmenting() && dead() > dead_min
+    }
+}

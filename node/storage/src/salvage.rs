@@ -1,0 +1,116 @@
+//! Reads the data of a stopped member, whatever has happened to its identity and write-ahead log.
+//!
+//! It changes nothing in the directory. The revision log is copied, because opening it writes.
+
+use crate::error::{Error, IoContext};
+use crate::format;
+use crate::identity::{self, Copies};
+use crate::inspect::log_id_of_segments;
+use crate::lock::{self, Lock};
+use crate::recovery::Verdict;
+use crate::wal::load;
+use quorate_base::env::{Disk, OpenMode, read_full};
+use quorate_raft::{Entry, EntryId};
+
+const COPY_BYTES: usize = 1 << 20;
+
+/// A data directory in which no member can start while this exists.
+pub struct Stopped<'d> {
+    disk: &'d dyn Disk,
+    _lock: Option<Lock>,
+}
+
+/// The entries that follow a state in the write-ahead log.
+pub struct Remainder {
+    /// The entries, whether or not they are known to be committed.
+    pub entries: Vec<Entry>,
+    /// Why the member may have acknowledged further entries.
+    pub loss: Option<String>,
+}
+
+impl<'d> Stopped<'d> {
+    /// Locks the directory at the root of `disk`.
+    ///
+    /// # Errors
+    /// [`Error::Locked`] if its member is running, and [`Error::Foreign`] for another format.
+    pub fn open(disk: &'d dyn Disk) -> Result<Self, Error> {
+        let _lock = lock::for_reading(disk)?;
+        match format::detect(disk) {
+            Some(other) if !format::SUPPORTED.contains(&other) => {
+                Err(format::mismatch(disk, other))
+            }
+            _ => Ok(Self { disk, _lock }),
+        }
+    }
+
+    /// Copies the files of the directory `dir` to `to`, durably. `progress` gets the size of each
+    /// piece, and can end the copy.
+    pub fn copy<E: From<Error>>(
+        &self,
+        dir: &str,
+        to: &dyn Disk,
+        progress: &mut dyn FnMut(u64) -> Result<(), E>,
+    ) -> Result<(), E> {
+        to.create_dir(dir).context("create", || to.display(dir))?;
+        let mut buffer = vec![0; COPY_BYTES];
+        for name in self.disk.list(dir).map_err(Error::read(dir))? {
+            let path = format!("{dir}/{name}");
+            // The subdirectories hold snapshots that were being sent or received.
+            if self.disk.list(&path).is_ok() {
+                continue;
+            }
+            let source = self.disk.open(&path, OpenMode::ReadOnly);
+            let source = source.map_err(Error::read(&path))?;
+            let shown = || to.display(&path);
+            let copy = to
+                .open(&path, OpenMode::CreateNew)
+                .context("create", shown)?;
+            let mut offset = 0;
+            while let count @ 1.. =
+                read_full(&*source, &mut buffer, offset).map_err(Error::read(&path))?
+            {
+                copy.write_all_at(&buffer[..count], offset)
+                    .context("write", shown)?;
+                offset += count as u64;
+                progress(count as u64)?;
+            }
+            copy.sync_all().context("sync", shown)?;
+        }
+        Ok(to.sync_dir(dir).context("sync", || to.display(dir))?)
+    }
+
+    /// Returns the entries of the write-ahead log in `dir` that follow `applied`.
+    pub fn entries_after(&self, dir: &str, applied: EntryId) -> Remainder {
+        self.read_log(dir, applied).unwrap_or_else(|error| {
+            let (entries, loss) = (Vec::new(), Some(format!("is unreadable ({error})")));
+            Remainder { entries, loss }
+        })
+    }
+
+    fn read_log(&self, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
+        let log_id = match Copies::of(&identity::read(self.disk, OpenMode::ReadOnly)?) {
+            Copies::Good(record, _) => record.owner,
+            _ => log_id_of_segments(self.disk, dir)?,
+        };
+        let found = load(self.disk, dir, log_id, true, OpenMode::ReadOnly)?;
+        let base = found.folded.base.as_ref().map(|base| base.last);
+        let mut ids = std::iter::once(base.unwrap_or_default())
+            .chain(found.folded.entries.iter().map(|entry| entry.id));
+        let first = ids.position(|id| id == applied);
+        let loss = if found.survey.segments.is_empty() {
+            Some("is missing")
+        } else if found.verdict() == Verdict::Corrupt || found.foreign.is_some() {
+            Some("is damaged")
+        } else {
+            first
+                .is_none()
+                .then_some("does not continue the revision log")
+        };
+        let mut entries = found.folded.entries;
+        entries.drain(..first.unwrap_or(entries.len()));
+        Ok(Remainder {
+            entries,
+            loss: loss.map(str::to_owned),
+        })
+    }
+}
