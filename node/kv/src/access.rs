@@ -65,6 +65,7 @@ impl<'a> Access<'a> {
             | Op::Alarm { .. }
             | Op::RaiseFeatureLevel(_)
             | Op::CorrectTime
+            | Op::RaiseRevision(_)
             | Op::BackupRecord(_) => Self::Root,
             // Raft changes the membership before it is applied: who asks is checked on arrival.
             Op::Noop | Op::Login(_) | Op::Member(_) => Self::Anybody,

@@ -99,9 +99,16 @@ impl Backup {
 }
 
 /// One part of another store's state.
-pub enum Imported {
-    /// With its place within its revision. Version 0 is a deletion. They come oldest first.
-    Version(KeyValue, u32),
+pub enum Imported<'a> {
+    /// A version of a key. They come oldest first.
+    Version {
+        /// Its version is 0 for a deletion.
+        kv: KeyValue,
+        /// Its position within its revision.
+        sub: u32,
+        /// Its time and author as a record has them, or 0 if they are not known.
+        made: u64,
+    },
     /// The revision at which the source store was last compacted.
     Compacted(u64),
     /// A lease, which is imported as active and so restarts with its full TTL.
@@ -117,9 +124,11 @@ pub enum Imported {
     User(String, User),
     /// A role name with that role's permissions.
     Role(String, Vec<Permission>),
+    /// A record of an [`Export`](crate::Export).
+    Record(Record<'a>),
 }
 
-/// Writes a new history. When and by whom its revisions were made is not known.
+/// Writes a new revision log.
 pub struct Import {
     log: RevisionLog,
     mark: AppliedMark,
@@ -136,9 +145,9 @@ impl Import {
     }
 
     /// Appends one item. It is not guaranteed to be durable until [`Import::flush`] returns.
-    pub fn add(&mut self, imported: Imported) -> Result<(), Fatal> {
+    pub fn add(&mut self, imported: Imported<'_>) -> Result<(), Fatal> {
         match imported {
-            Imported::Version(kv, sub) => _ = self.log.append(&record(&kv, sub)),
+            Imported::Version { kv, sub, made } => _ = self.log.append(&record(&kv, sub, made)),
             Imported::Compacted(revision) => {
                 _ = self.log.append(&Record::Compaction { revision, made: 0 })
             }
@@ -151,6 +160,7 @@ impl Import {
                 };
                 self.row(MetaKind::Lease, &id, &lease);
             }
+            Imported::Record(record) => _ = self.log.append(&record),
             Imported::Auth(status) => self.row(MetaKind::Auth, &Row::Status, &status),
             Imported::User(name, user) => self.row(MetaKind::Auth, &Row::User(name), &user),
             Imported::Role(name, role) => self.row(MetaKind::Auth, &Row::Role(name), &role),
@@ -174,9 +184,9 @@ impl Import {
     }
 }
 
-fn record(kv: &KeyValue, sub: u32) -> Record<'_> {
+fn record(kv: &KeyValue, sub: u32, made: u64) -> Record<'_> {
     let main = kv.mod_revision.0.cast_unsigned();
-    let (key, mod_rev, made) = (&kv.key, revision_log::Revision { main, sub }, 0);
+    let (key, mod_rev) = (&kv.key, revision_log::Revision { main, sub });
     if kv.version == 0 {
         return Record::Delete { key, mod_rev, made };
     }

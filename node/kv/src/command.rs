@@ -93,6 +93,8 @@ pub enum Op {
     BackupRecord(String),
     /// Records that the last timestamp is ahead of this command's. It needs feature level 4.
     CorrectTime,
+    /// Makes the revision exceed this one, without changing a key. It needs feature level 4.
+    RaiseRevision(Revision),
     /// Raises the feature level. The leader proposes it when every member supports the level.
     RaiseFeatureLevel(FeatureLevel),
     /// Grants, renews, revokes or checkpoints leases.
@@ -192,6 +194,7 @@ impl Op {
             Self::Noop
             | Self::BackupRecord(_)
             | Self::CorrectTime
+            | Self::RaiseRevision(_)
             | Self::RaiseFeatureLevel(_)
             | Self::Lease(_)
             | Self::Auth(_)
@@ -345,6 +348,7 @@ codec! {
         11 = RaiseFeatureLevel(level),
         12 = Keyspace(op),
         13 = CorrectTime,
+        14 = RaiseRevision(revision),
     }
 
     struct Put { key, value, lease, prev_kv, ignore_value, ignore_lease }

@@ -61,7 +61,7 @@ pub struct RangeDeletion {
     pub interval: Interval,
     /// The number of keys that the deletion removed.
     pub keys: u64,
-    sub: u32,
+    pub(super) sub: u32,
 }
 
 /// A position in the history. While it lives, no compaction takes away what follows it.

@@ -37,6 +37,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::Compact(_)
         | Op::Member(_)
         | Op::RaiseFeatureLevel(_)
+        | Op::RaiseRevision(_)
         | Op::CorrectTime
         | Op::BackupRecord(_) => 0,
     }
@@ -97,6 +98,7 @@ fn is_forbidden_when_corrupt(op: &Op) -> bool {
         | Op::DeleteRange(_)
         | Op::Txn(_)
         | Op::Compact(_)
+        | Op::RaiseRevision(_)
         | Op::Keyspace(KeyspaceOp::Remove { .. } | KeyspaceOp::Compact { .. })
         | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_)) => true,
         Op::Keyspace(KeyspaceOp::Move { step, .. }) => **step != MoveStep::Thaw,

@@ -60,6 +60,11 @@ impl Reader {
         self.shared.state.read().pruned >= revision.0
     }
 
+    /// Returns the revision up to which compacted versions have left the index, or -1.
+    pub fn pruned_revision(&self) -> Revision {
+        Revision(self.shared.state.read().pruned)
+    }
+
     /// Returns the number of keys that currently exist, excluding deleted keys.
     pub fn keys_total(&self) -> u64 {
         self.shared.state.read().index.live()

@@ -53,6 +53,8 @@ pub(super) struct State {
 
 pub(super) struct Shared {
     pub(super) state: RwLock<State>,
+    /// The writer holds it during each command, so that an export sees all or none of that.
+    pub(super) applying: Mutex<()>,
     pub(super) log: LogReader,
     pub(super) members: ArcSwap<Members>,
     pub(super) auth: ArcSwap<Auth>,
@@ -107,6 +109,7 @@ impl Shared {
     pub(super) fn new(state: State, log: LogReader, tables: Tables) -> Self {
         Self {
             state: RwLock::new(state),
+            applying: Mutex::default(),
             log,
             members: ArcSwap::from_pointee(tables.members),
             authors: RwLock::new(tables.authors),

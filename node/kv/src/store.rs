@@ -30,7 +30,7 @@ use quorate_base::caller::{Caller, Identity};
 use quorate_base::codec::{Codec, DecodeError, encoded};
 use quorate_base::env::Disk;
 use quorate_base::feature_level::FeatureLevel;
-use quorate_raft::{EntryId, LogIndex, Membership, SnapshotMeta};
+use quorate_raft::{Entry, EntryId, LogIndex, Membership, Payload, SnapshotMeta};
 use quorate_storage::revision_log::{
     self, AppliedMark, MetaKind, Opened, Options, Record, RevisionLog,
 };
@@ -171,6 +171,19 @@ impl Store {
         self.advance(entry);
     }
 
+    /// Applies an entry for which nobody waits.
+    pub fn replay(&mut self, entry: &Entry) -> Result<(), Fatal> {
+        match &entry.payload {
+            Payload::Empty => self.apply_empty(entry.id),
+            Payload::Command(command) => drop(self.apply(entry.id, command)?),
+            Payload::Membership {
+                membership,
+                context,
+            } => drop(self.apply_membership(entry.id, membership, context)?),
+        }
+        Ok(())
+    }
+
     /// Executes a command.
     ///
     /// # Panics
@@ -192,6 +205,8 @@ impl Store {
             RequestId::CONVERTED => RangeDeletion::KeyByKey,
             _ => RangeDeletion::Whole,
         };
+        let shared = Arc::clone(&self.shared);
+        let _applying = shared.applying.lock();
         let (revision, result) = match self.execute(&command, answer) {
             Ok((revision, response)) => (revision, Ok(response)),
             Err(Stop::Refused(error)) => (self.revision(), Err(error)),
@@ -361,6 +376,10 @@ impl Store {
         match &command.op {
             Op::Noop => Ok((self.revision(), Response::Done)),
             Op::CorrectTime => Ok((self.correct_time(command.stamp_ms), Response::Done)),
+            Op::RaiseRevision(revision) => {
+                self.raise_revision(*revision, command);
+                Ok((self.revision(), Response::Done))
+            }
             Op::Alarm { alarm, raised } => {
                 let was_raised = self.set_alarm(*alarm, *raised);
                 Ok((self.revision(), Response::Alarm { was_raised }))

@@ -11,6 +11,9 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(pub i64);
 
+/// No command raises the revision above this, which JSON clients can still represent exactly.
+pub const REVISION_MAX: i64 = 1 << 52;
+
 /// Identity of a lease; 0 means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId(pub i64);

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{
-    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Interval, KeyValue,
-    LeaseId, Op, Pruned, Put, RangeRequest, Reader, RequestId, Response, Revision, SortOrder,
-    SortTarget, Store, Txn, TxnOp, TxnOpResult, Unread, Write,
+    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Exported, Import,
+    Imported, Interval, KeyValue, LeaseId, Op, Pruned, Put, RangeRequest, Reader, RequestId,
+    Response, Revision, SortOrder, SortTarget, Store, Txn, TxnOp, TxnOpResult, Unread, Write,
 };
 use quorate_raft::{EntryId, LogIndex, Term};
-use quorate_storage::revision_log::{Flushed, Options};
+use quorate_storage::revision_log::{Flushed, Options, Record};
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -26,6 +26,8 @@ enum Step {
     /// One step of the background half.
     Prune,
     Restart,
+    /// Export, change the old store, and continue with a new store from that export.
+    Export,
 }
 
 fn keys() -> impl Strategy<Value = Bytes> {
@@ -172,6 +174,7 @@ fn steps() -> impl Strategy<Value = Step> {
         1 => (-1..30i64).prop_map(Step::Compact),
         2 => Just(Step::Prune),
         1 => Just(Step::Restart),
+        1 => Just(Step::Export),
     ]
 }
 
@@ -241,6 +244,42 @@ impl Subject {
         let store = self.store();
         store.log().allow_durable(index);
         while store.log().flush_step().expect("no trouble in a test") == Flushed::Worked {}
+    }
+
+    fn export(&mut self) {
+        let reader = self.store().reader();
+        let (export, hash) = (reader.export(), reader.hash_kv(Revision(0)));
+        let (interval, prev_kv) = (Interval::prefix(Bytes::new()), false);
+        let revision = self
+            .apply(&Op::DeleteRange(DeleteRange { interval, prev_kv }))
+            .revision;
+        let physical = false;
+        self.apply(&Op::Compact(Compact { revision, physical }));
+        self.flush();
+        let mut compactor = self.store().compactor();
+        while compactor.step(1 << 20).expect("it compacts") == Pruned::Worked {}
+
+        let directory = tempfile::tempdir().expect("a directory for the test");
+        let disk = Arc::new(RealDisk::new(directory.path()));
+        let mut import = Import::begin(disk, "log", Options::default()).expect("it opens");
+        let mut unnamed = 0;
+        let visited = export.visit(&mut |item| {
+            match item {
+                Exported::Record(record) => {
+                    if let Record::DeleteRange { keys, .. } = record {
+                        unnamed += keys;
+                    }
+                    import.add(Imported::Record(record)).expect("it is written");
+                }
+                Exported::Deleted(..) => unnamed -= 1,
+            }
+            Ok::<_, quorate_kv::Error>(())
+        });
+        assert_eq!((visited, unnamed), (Ok(()), 0));
+        import.flush().expect("it is written");
+        drop(import);
+        (self.store, self.directory) = (Some(open(&directory)), directory);
+        assert_eq!(self.store().reader().hash_kv(Revision(0)), hash);
     }
 
     fn restart(&mut self) {
@@ -419,6 +458,7 @@ fn run(steps: &[Step]) {
                 assert_eq!(after, before, "pruning must not change what is hashed");
             }
             Step::Restart => subject.restart(),
+            Step::Export => subject.export(),
         }
     }
     compare_pages(

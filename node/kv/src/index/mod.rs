@@ -139,6 +139,12 @@ impl<'a> Entry<'a> {
             .skip_while(move |v| v.main < revision)
     }
 
+    /// Returns the version before `compacted` that a compaction at that revision leaves, if any.
+    pub fn needed_before(self, compacted: i64) -> Option<&'a Version> {
+        let last = self.at(compacted - 1)?;
+        is_needed(last, self.since(compacted).next(), compacted).then_some(last)
+    }
+
     /// Bytes that a compaction at `revision` keeps only to name the keys of a deleted interval.
     pub fn spared_bytes(self, revision: i64) -> u64 {
         let next = self.since(revision).next();

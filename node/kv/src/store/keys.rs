@@ -1,15 +1,16 @@
 //! Applies puts, deletes, transactions and compactions to the store.
 
 use super::{Stop, Store};
-use crate::command::{Compact, Response};
+use crate::command::{Command, Compact, Response};
 use crate::error::{Error, Fatal};
 use crate::keyspace::Keyspace;
 use crate::provenance::Made;
 use crate::state::ResponsePin;
 use crate::txn::{self, Check, Run};
-use crate::types::{DeleteRange, Put, Revision, Txn, TxnOpResult};
+use crate::types::{DeleteRange, Put, REVISION_MAX, Revision, Txn, TxnOpResult};
 use crate::unread::Unread;
 use crate::walk::View;
+use bytes::Bytes;
 use quorate_storage::revision_log::Record;
 
 impl Store {
@@ -89,6 +90,13 @@ impl Store {
         state.timeline.forget(wanted.0);
         drop(state);
         Ok((current, Response::Compact))
+    }
+
+    pub(super) fn raise_revision(&mut self, above: Revision, command: &Command) {
+        if self.revision() <= above.0 {
+            let key = Bytes::from_static(b"\0quorate/revision");
+            self.leap(&key, above.min(Revision(REVISION_MAX)), command);
+        }
     }
 
     /// Checks that a compaction is after the last one and not in the future. Returns the current

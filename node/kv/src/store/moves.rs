@@ -7,13 +7,11 @@ use crate::command::{Command, Op};
 use crate::error::Error;
 use crate::keyspace::{Entry, Keyspace, KeyspaceError, Keyspaces, MoveStep, Page, Stage};
 use crate::leases::{Lease, LeaseOp};
-use crate::types::{LeaseId, Revision};
+use crate::types::{LeaseId, REVISION_MAX, Revision};
+use bytes::Bytes;
 use quorate_raft::mark;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// No move raises the revision above this, which JSON clients can still represent exactly.
-const REVISION_MAX: i64 = 1 << 52;
 
 impl Store {
     /// Rejects a write to a keyspace that is not active, even from root. It would be lost.
@@ -58,7 +56,7 @@ impl Store {
             MoveStep::Prepare { revision, progress } => {
                 mark!("keyspace: a move starts again", expected != 0);
                 self.empty_keyspace(&keyspace, command);
-                keyspace.created = self.leap(&keyspace, *revision, command);
+                keyspace.created = self.leap(&keyspace.prefix(), *revision, command);
                 keyspace.stage = Stage::Filling {
                     progress: progress.clone(),
                 };
@@ -78,7 +76,7 @@ impl Store {
             MoveStep::Thaw => self.resume(&mut keyspace),
             MoveStep::Activate => {
                 // A backup holds the activation once it holds this revision.
-                keyspace.created = self.leap(&keyspace, Revision(0), command);
+                keyspace.created = self.leap(&keyspace.prefix(), Revision(0), command);
                 keyspace.compacted = keyspace.created;
                 self.resume(&mut keyspace);
             }
@@ -118,15 +116,15 @@ impl Store {
     }
 
     /// Raises the store's revision to at least `revision`, and returns the new one. A revision is
-    /// only durable as a record, so this writes and deletes the prefix itself, which no client of
-    /// the keyspace can see.
-    fn leap(&mut self, keyspace: &Keyspace, revision: Revision, command: &Command) -> Revision {
+    /// only durable as a record, so this writes and deletes `key`. A move uses the prefix itself,
+    /// which no client of the keyspace can see.
+    pub(super) fn leap(&mut self, key: &Bytes, revision: Revision, command: &Command) -> Revision {
         let (made, first) = (self.made(command), revision.0.max(self.revision() + 1));
         for version in [1, 0] {
             let mut change = self.change(made);
             change.leap_to(first);
             change.import(&Entry {
-                key: keyspace.prefix(),
+                key: key.clone(),
                 created: Revision(first),
                 version,
                 ..Entry::default()
