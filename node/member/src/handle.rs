@@ -134,6 +134,13 @@ impl Handle {
         self.shared.ticks.load(Ordering::Relaxed)
     }
 
+    /// Returns the monotonic time at which this member lost its leader, unless it has a new one.
+    pub fn leader_lost_ms(&self) -> Option<u64> {
+        let is_leaderless = self.shared.status.load().leader == 0;
+        let lost_ms = self.shared.leader_lost_ms.load(Ordering::Relaxed);
+        (is_leaderless && lost_ms > 0).then_some(lost_ms)
+    }
+
     /// Returns the tracker of free space on the volume that holds the data directory.
     pub fn volume(&self) -> &Volume {
         &self.shared.volume

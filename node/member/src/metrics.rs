@@ -81,9 +81,9 @@ families! {
         pub snapshot_duration: histogram "etcd_disk_backend_snapshot_duration_seconds" {0.01, 2.0, 17}
             "Time that a client took to download a snapshot.";
         pub defrag_duration: histogram "etcd_disk_backend_defrag_duration_seconds" {0.1, 2.0, 13}
-            "Duration of Defragment calls, which return immediately.";
-        _defrag_inflight: gauge "etcd_disk_defrag_inflight"
-            "Always 0: space is reclaimed in the background.";
+            "Duration of Defragment calls.";
+        pub defrag_inflight: gauge "etcd_disk_defrag_inflight"
+            "Defragment calls that are waiting for space to be reclaimed.";
         pub put_bytes: gauge "etcd_debugging_mvcc_total_put_size_in_bytes"
             "Bytes of keys and values in puts seen by this member.";
         pub features: gauge_vec "etcd_server_feature_enabled" ["name", "stage"]

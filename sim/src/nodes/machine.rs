@@ -220,8 +220,10 @@ impl Machine {
         let network = self.network.at(self.address);
         let listener = network.listen(SocketAddr::new(self.address, PEER_PORT));
         let peers = PeerPort {
+            plaintext: Vec::new(),
             listeners: vec![listener.expect("the last process has ended")],
             dialer: Dialer {
+                allows_plaintext: false,
                 network,
                 tls: None,
                 capabilities: self.binary.lock().capabilities(),

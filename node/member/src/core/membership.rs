@@ -297,7 +297,12 @@ impl Core {
 
     fn answer_in_force(&mut self) {
         let (applied, reader) = (self.applied(), self.store().reader());
+        let removed = self.removed.then(|| self.id());
         let outcome = |(call, local): (&u64, &LocalCall)| match local.state {
+            // The leader stops sending entries to a removed member, which may never apply this one.
+            _ if matches!(local.request.change, MemberChange::Remove { id, .. } if Some(id) == removed) => {
+                Some((*call, true))
+            }
             LocalState::InForce(index) if index <= applied.index => Some((*call, true)),
             LocalState::Outlived { id, term } => {
                 let is_removed = reader.members().removed.contains(&id);
@@ -306,7 +311,11 @@ impl Core {
             LocalState::Unsent | LocalState::Sent { .. } | LocalState::InForce(_) => None,
         };
         for (call, is_done) in Vec::from_iter(self.calls.local.iter().filter_map(outcome)) {
-            let view = is_done.then(|| self.view());
+            let view = is_done.then(|| self.view()).map(|mut view| {
+                let others = view.members.iter().filter(|it| Some(it.id) != removed);
+                view.members = others.cloned().collect();
+                view
+            });
             self.end_call(call, view.ok_or(RequestError::LeaderChanged.into()));
         }
     }

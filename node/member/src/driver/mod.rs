@@ -399,11 +399,11 @@ impl Driver {
 
     fn publish(&mut self) {
         let status = self.core.status();
-        if let Some(before) = &self.published
-            && before.leader != status.leader
-            && status.leader != 0
-        {
-            self.metrics.member.leader_changes.inc();
+        if (self.published.as_ref()).is_some_and(|before| before.leader != status.leader) {
+            match status.leader {
+                0 => (self.shared.leader_lost_ms).store(self.shared.now_ms(), Ordering::Relaxed),
+                _ => self.metrics.member.leader_changes.inc(),
+            }
         }
         if self.published.as_ref() != Some(&status) {
             self.shared.status.store(Arc::new(status.clone()));

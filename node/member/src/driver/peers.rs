@@ -8,7 +8,6 @@ use crate::driver::{Driver, Ended};
 use crate::peer::PeerMessage;
 use crate::transport::Sent;
 use crate::types::Role;
-use quorate_raft::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
@@ -133,15 +132,5 @@ impl Driver {
             ))
         };
         self.transport.set_peers(&peers).map_err(failed)
-    }
-
-    /// The member to whom a message for `id` would go.
-    pub(super) fn urls_of(&self, id: MemberId) -> Vec<String> {
-        let member = self.core.members().iter().find(|member| member.id == id.0);
-        member
-            .map(|member| member.peer_urls.clone())
-            .filter(|urls| !urls.is_empty())
-            .or_else(|| self.hints.get(&id.0).cloned())
-            .unwrap_or_default()
     }
 }

@@ -29,6 +29,8 @@ pub struct Shared {
     pub is_watched: AtomicBool,
     /// The ticks of the running member, or 0 while none runs.
     pub ticks: AtomicU64,
+    /// The monotonic time at which this member last lost its leader, or 0.
+    pub leader_lost_ms: AtomicU64,
     /// The feature level that peers must support.
     pub feature_level: AtomicU32,
     /// Random, new at every start: tells our requests from those of an earlier life.

@@ -99,11 +99,15 @@ impl Driver {
     fn sending(&self, wanted: &SnapshotWanted) -> Option<Sending> {
         let snapshotter = self.core.store().log().snapshotter();
         let at = snapshotter.mark().applied.index.max(wanted.at_least);
+        let (mut local, mut urls) = (self.history.local.clone(), Vec::new());
+        if let Some(route) = self.transport.route(wanted.to.0) {
+            (local.dialer, urls) = (route.dialer, route.urls);
+        }
         Some(Sending {
             shared: Arc::clone(&self.shared),
-            local: self.history.local.clone(),
+            local,
             to: wanted.to.0,
-            urls: self.urls_of(wanted.to),
+            urls,
             term: wanted.term,
             at_least: wanted.at_least,
             meta: self.core.snapshot_meta(at)?,

@@ -30,8 +30,8 @@ pub enum LifecycleError {
     /// A single voter with a damaged log has nobody to repair it from.
     #[error(
         "the write-ahead log is damaged ({damage}), and this member is the only voter, so it \
-         cannot be repaired. The log was not changed. Restore a backup into an empty data \
-         directory; `quorate wal inspect` shows what is left"
+         cannot be repaired. The log was not changed. Run `quorate snapshot restore` with this \
+         directory or a backup as its source; `quorate wal inspect` shows what is left"
     )]
     SingleVoterDamaged {
         /// A description of the damage to the write-ahead log.

@@ -37,6 +37,7 @@ pub struct Running {
     handle: Handle,
     ended: oneshot::Receiver<Result<(), LifecycleError>>,
     thread: Option<Thread>,
+    was_removed_before: bool,
 }
 
 impl Running {
@@ -54,8 +55,8 @@ impl Running {
             *max_level = FeatureLevel(limit).clamp(FeatureLevel::FIRST, *max_level);
         }
         let (dir, _) = DataDir::open_up_to(*max_level, Arc::clone(&env.disk), &mut *env.rng, pid)?;
-        let is_member = dir.identity().is_some();
-        let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), is_member)?;
+        let removed = dir.identity().map(|identity| identity.removed);
+        let seen = PeersSeen::open(Arc::clone(&env.disk), dir.directory_id(), removed.is_some())?;
         let seen = Arc::new(Mutex::new(seen));
         let shared = Arc::new(Shared {
             turns: Arc::default(),
@@ -65,6 +66,7 @@ impl Running {
             applied: Notify::new(),
             is_watched: false.into(),
             ticks: AtomicU64::new(0),
+            leader_lost_ms: AtomicU64::new(0),
             feature_level: FeatureLevel::FIRST.0.into(),
             next_request: AtomicU64::new(ids::first_counter(dir.incarnation()) + 1),
             inbox_refused: metrics.server.inbox_refused.clone(),
@@ -112,12 +114,17 @@ impl Running {
             // Nobody may be left to hear it.
             let _ = tell.send(result);
         });
-        let thread = thread.map_err(LifecycleError::Thread)?;
         Ok(Self {
             handle: Handle { shared },
             ended,
-            thread: Some(thread),
+            thread: Some(thread.map_err(LifecycleError::Thread)?),
+            was_removed_before: removed == Some(true),
         })
+    }
+
+    /// Returns whether the data directory belonged to a removed member at the start.
+    pub const fn was_removed_before(&self) -> bool {
+        self.was_removed_before
     }
 
     /// Returns a new handle for sending requests to this member.

@@ -221,6 +221,7 @@ impl TestCluster {
         slot.metrics = Arc::clone(&metrics);
         let doors = doors(&slot.dir, &slot.gate);
         let peers = PeerPort {
+            plaintext: Vec::new(),
             listeners: vec![listener],
             dialer: Dialer {
                 network: slot.dialed.clone(),
@@ -294,6 +295,7 @@ impl TestCluster {
         let dir = &self.slots[slot].dir;
         let doors = doors(dir, &Arc::default());
         let peers = PeerPort {
+            plaintext: Vec::new(),
             listeners: Vec::new(),
             dialer: Dialer::real(None),
         };

@@ -46,8 +46,10 @@ const NOBODY: PeerIncarnation = PeerIncarnation {
 pub struct Dialer {
     /// The real or simulated network that resolves host names and opens sockets.
     pub network: Arc<dyn Network>,
-    /// TLS in both directions; `None`: plaintext in both.
+    /// The certificates for `https://` URLs, in both directions.
     pub tls: Option<Arc<Port>>,
+    /// Whether it connects to `http://` URLs although it has certificates.
+    pub allows_plaintext: bool,
     /// The versions that this member offers, to the peers that it dials and to those that call it.
     pub capabilities: Capabilities,
 }
@@ -94,6 +96,24 @@ pub enum ConnectError {
     RefusedHere(HelloRefusal),
 }
 
+impl ConnectError {
+    /// Returns whether the peer itself may have responded. It has not moved then, and another
+    /// process that calls under its ID runs on a copy of its data directory.
+    pub(super) const fn is_from_the_peer(&self) -> bool {
+        match self {
+            Self::Io(_) | Self::Tls(_) | Self::Scheme(_) | Self::Protocol(_) => false,
+            Self::Refused(why) | Self::RefusedHere(why) => {
+                !matches!(why, HelloRefusal::OtherMember | HelloRefusal::OtherCluster)
+            }
+            Self::PeerTooOld { .. } | Self::TooOld(_) => true,
+        }
+    }
+
+    fn is_port_closed(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
 impl From<HelloRefusal> for ConnectError {
     fn from(refusal: HelloRefusal) -> Self {
         match refusal {
@@ -123,7 +143,20 @@ impl Dialer {
         Self {
             network: Arc::new(RealNetwork),
             tls,
+            allows_plaintext: false,
             capabilities: Capabilities::latest(),
+        }
+    }
+
+    /// Returns a dialer for `urls`, whose member has connected and has advertised `advertised`.
+    ///
+    /// A member that listens with TLS only has then verified that peer's certificate. It uses
+    /// plaintext only if the peer asks for that, so changing a stored URL cannot turn TLS off.
+    pub(super) fn toward(&self, urls: &[String], advertised: &[String]) -> Self {
+        let is_confirmed = |url: &String| url.starts_with("https://") || advertised.contains(url);
+        Self {
+            allows_plaintext: self.allows_plaintext || urls.iter().all(is_confirmed),
+            ..self.clone()
         }
     }
 
@@ -169,7 +202,7 @@ impl Dialer {
         Err(ConnectError::Refused(HelloRefusal::Version))
     }
 
-    /// Dials the first place that answers, and begins TLS where the peer port has it. `caller`:
+    /// Dials the first place that answers, and begins TLS for an `https://` URL. `caller`:
     /// where the peer was seen last, which is tried before the resolver is asked.
     pub(super) fn dial(
         &self,
@@ -187,37 +220,41 @@ impl Dialer {
         for place in places {
             match self.connect(&place) {
                 Ok(stream) => return Ok(stream),
+                // A refusal says more than the failure of an address that this host cannot use.
+                Err(ConnectError::Io(_)) if failure.is_port_closed() => {}
                 Err(error) => failure = error,
             }
         }
         Err(failure)
     }
 
-    fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
-        // Never plaintext because a URL says so: whoever can change a URL could then listen.
-        match (place.secure, self.tls.is_some()) {
-            (true, true) | (false, false) => {}
-            (false, true) => {
+    pub(super) fn connect(&self, place: &Place) -> Result<PeerStream, ConnectError> {
+        let tls = match (place.secure, &self.tls) {
+            (false, Some(_)) if !self.allows_plaintext => {
                 return Err(ConnectError::Scheme(
                     "its peer URL starts with http://, but this member requires TLS for peers; \
-                     give that member an https:// peer URL",
+                     give that member the peer TLS flags, or an https:// peer URL",
                 ));
             }
-            (true, false) => {
+            (false, _) => None,
+            (true, Some(port)) => Some(port),
+            (true, None) => {
                 return Err(ConnectError::Scheme(
-                    "its peer URL starts with https://, but this member has no --peer-cert-file; \
-                     restart this member with the peer TLS flags",
+                    "its peer URL starts with https://, but this member has no usable \
+                     --peer-cert-file; restart this member with the peer TLS flags",
                 ));
             }
-        }
+        };
         let socket = self.network.connect(place.address, CONNECT_TIMEOUT);
         let socket = socket.map_err(ConnectError::Io)?;
         let limited = socket.set_silence_max(SILENCE_MAX);
         limited.map_err(ConnectError::Io)?;
-        match &self.tls {
-            None => Ok(PeerStream::plain(socket)),
-            Some(port) => PeerStream::dial(socket, &place.host, port).map_err(ConnectError::Tls),
-        }
+        let mut stream = match tls {
+            None => PeerStream::plain(socket),
+            Some(port) => PeerStream::dial(socket, &place.host, port).map_err(ConnectError::Tls)?,
+        };
+        stream.dialed = Some(place.clone());
+        Ok(stream)
     }
 }
 
@@ -244,12 +281,16 @@ pub(crate) fn query_membership(
     dialer: &Dialer,
     urls: &[String],
 ) -> Result<(Vec<u8>, u64), ConnectError> {
-    dialer.negotiate(|capabilities| query(dialer, urls, capabilities))
+    dialer.negotiate(|capabilities| query(&dialer.dial(urls, None)?, capabilities))
+}
+
+/// Like [`query_membership`], at an address that is already resolved.
+pub(super) fn query_at(dialer: &Dialer, place: &Place) -> Result<(Vec<u8>, u64), ConnectError> {
+    dialer.negotiate(|capabilities| query(&dialer.connect(place)?, capabilities))
 }
 
 fn query(
-    dialer: &Dialer,
-    urls: &[String],
+    mut stream: &PeerStream,
     capabilities: Capabilities,
 ) -> Result<(Vec<u8>, u64), ConnectError> {
     let question = Hello {
@@ -263,13 +304,12 @@ fn query(
         peer_urls: Vec::new(),
         capabilities,
     };
-    let stream = dialer.dial(urls, None)?;
     let mut bytes = Vec::new();
     question.put(&mut bytes);
     let limited = stream.socket().set_read_timeout(HANDSHAKE_TIMEOUT);
     limited.map_err(ConnectError::Io)?;
-    (&stream).write_all(&bytes).map_err(ConnectError::Io)?;
-    let mut reader = FrameReader::new(&stream);
+    stream.write_all(&bytes).map_err(ConnectError::Io)?;
+    let mut reader = FrameReader::new(stream);
     reader.limit(MEMBERSHIP_BYTES_MAX);
     let protocol = |error: String| ConnectError::Protocol(error);
     let reply = HelloReply::decode(reader.next_frame()?);

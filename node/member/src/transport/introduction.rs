@@ -22,7 +22,8 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
         ..local.hello(hello.from, Purpose::Confirm)
     };
     // Only where the member is known to be, never where the call came from.
-    let answer = local.dialer.open(&urls, None, &question);
+    let dialer = local.dialer.toward(&urls, &hello.peer_urls);
+    let answer = dialer.open(&urls, None, &question);
     answer.is_ok_and(|(_, answer)| answer.member == hello.from)
 }
 
@@ -30,7 +31,10 @@ pub(super) fn is_confirmed(local: &Local, links: &Links, sink: &dyn Sink, hello:
 fn known_urls(local: &Local, links: &Links, sink: &dyn Sink, member: u64) -> Option<Vec<String>> {
     let known: Vec<(u64, Vec<String>)> = {
         let links = links.lock();
-        links.iter().map(|(id, link)| (*id, link.urls())).collect()
+        links
+            .iter()
+            .map(|(id, link)| (*id, link.route().urls))
+            .collect()
     };
     if let Some((_, urls)) = known.iter().find(|(id, _)| *id == member) {
         return Some(urls.clone());

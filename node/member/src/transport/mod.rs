@@ -1,7 +1,7 @@
 //! The peer transport: length-prefixed, checksummed frames over TCP.
 //!
 //! Two members use one connection in each direction. Each snapshot gets a separate connection, so
-//! that it does not delay other messages. If the peer port has certificates, both sides use TLS.
+//! that it does not delay other messages. The scheme of a URL decides whether TLS is used.
 //!
 //! ```text
 //! member A                          member B
@@ -82,8 +82,18 @@ pub struct Local {
 pub struct PeerPort {
     /// The bound sockets that accept peer connections, one for each listen address.
     pub listeners: Vec<Box<dyn Listener>>,
-    /// Its TLS is what callers must go through as well.
+    /// Further sockets, which accept connections without TLS.
+    pub plaintext: Vec<Box<dyn Listener>>,
+    /// Callers at `listeners` must use its TLS too.
     pub dialer: Dialer,
+}
+
+/// The way to a peer that has worked last, or else its stored URLs.
+#[derive(Clone)]
+pub(crate) struct Route {
+    pub dialer: Dialer,
+    pub urls: Vec<String>,
+    place: Option<address::Place>,
 }
 
 impl Local {
@@ -225,6 +235,12 @@ impl Transport {
     pub fn connection(&self, peer: u64) -> Option<(u64, Capabilities)> {
         let link = self.links.lock().get(&peer).cloned();
         link?.connection()
+    }
+
+    /// Returns how a peer is reached, or `None` if no URL of it is known.
+    pub fn route(&self, peer: u64) -> Option<Route> {
+        let link = self.links.lock().get(&peer).cloned();
+        Some(link?.route())
     }
 
     /// Closes what a peer has opened here: it was removed.

@@ -4,8 +4,8 @@
 //! of a host on which the process has exited also refuses new connections. A host that is down or
 //! unreachable does neither, so only the election timeout detects it.
 
-use super::dialer::{ConnectError, Dialer, query_membership};
-use super::{Hello, Links, Sink};
+use super::dialer::{ConnectError, query_at, query_membership};
+use super::{Hello, Links, Route, Sink};
 use crate::peer::HelloRefusal;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::sleep;
@@ -34,18 +34,23 @@ impl Restarts {
 }
 
 /// Reports a leader whose connection has closed because its process has exited.
-pub(super) fn check_port(sink: &dyn Sink, dialer: &Dialer, links: &Links, peer: u64) {
+pub(super) fn check_port(sink: &dyn Sink, links: &Links, peer: u64) {
     let link = links.lock().get(&peer).cloned();
-    if link.is_some_and(|link| sink.leads(peer) && is_down(dialer, &link.urls())) {
+    if link.is_some_and(|link| sink.leads(peer) && is_down(&link.route())) {
         sink.leader_down(peer);
     }
 }
 
-/// Returns whether there is evidence that no member runs at these peer URLs.
-fn is_down(dialer: &Dialer, urls: &[String]) -> bool {
+/// Returns whether there is evidence that no member runs at the end of this route.
+fn is_down(route: &Route) -> bool {
     let attempt = |pause_ms| {
         sleep(Duration::from_millis(pause_ms));
-        query_membership(dialer, urls).map_or_else(|error| judge(&error), |_| Some(false))
+        // A lookup takes time, and the name of a deleted pod no longer resolves.
+        let response = match &route.place {
+            Some(place) => query_at(&route.dialer, place),
+            None => query_membership(&route.dialer, &route.urls),
+        };
+        response.map_or_else(|error| judge(&error), |_| Some(false))
     };
     PAUSES_MS.into_iter().find_map(attempt).unwrap_or(false)
 }

@@ -14,7 +14,7 @@ use super::turn::SnapshotTurn;
 use super::{Links, Local, PeerPort, Sink, introduction, probe, transfer};
 use crate::metrics::PeerMetrics;
 use crate::peer::{HelloRefusal, PROTOCOL_MIN, PeerMessage};
-use crate::tls::Side;
+use crate::tls::{Port, Side};
 use arc_swap::ArcSwapOption;
 use quorate_api::tls::HandshakeFailure;
 use quorate_base::codec::DecodeError;
@@ -132,10 +132,16 @@ impl Acceptor {
         });
         let mut addresses = Vec::new();
         let mut threads = Vec::new();
-        for listener in port.listeners {
-            addresses.push(listener.local_addr()?);
-            let shared = Arc::clone(&shared);
-            threads.push(spawn("peer-accept", move || accept(&shared, &*listener))?);
+        for (listeners, tls) in [
+            (port.listeners, &shared.dialer.tls),
+            (port.plaintext, &None),
+        ] {
+            for listener in listeners {
+                addresses.push(listener.local_addr()?);
+                let (shared, tls) = (Arc::clone(&shared), tls.clone());
+                let work = move || accept(&shared, &*listener, tls.as_ref());
+                threads.push(spawn("peer-accept", work)?);
+            }
         }
         let threads = Mutex::new(threads);
         Ok(Self {
@@ -189,7 +195,7 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-fn accept(shared: &Arc<Shared>, listener: &dyn Listener) {
+fn accept(shared: &Arc<Shared>, listener: &dyn Listener, tls: Option<&Arc<Port>>) {
     loop {
         let accepted = listener.accept();
         if shared.stopping.load(Ordering::Acquire) {
@@ -225,9 +231,9 @@ fn accept(shared: &Arc<Shared>, listener: &dyn Listener) {
                 },
             );
         }
-        let thread = Arc::clone(shared);
+        let (thread, tls) = (Arc::clone(shared), tls.cloned());
         let spawned = spawn("peer-receive", move || {
-            if let Err(reason) = serve(&thread, (number, from), &stream) {
+            if let Err(reason) = serve(&thread, (number, from), &stream, tls.as_deref()) {
                 report(&thread, from, &reason);
             }
             stream.shutdown(Shutdown::Both);
@@ -275,9 +281,10 @@ fn serve(
     shared: &Shared,
     (number, address): (u64, SocketAddr),
     socket: &Arc<dyn Socket>,
+    tls: Option<&Port>,
 ) -> Result<(), Closed> {
     socket.set_silence_max(SILENCE_MAX)?;
-    let stream = match &shared.dialer.tls {
+    let stream = match tls {
         None => PeerStream::plain(Arc::clone(socket)),
         Some(port) => PeerStream::accept(Arc::clone(socket), port).map_err(Closed::Tls)?,
     };
@@ -332,13 +339,13 @@ fn serve(
             shared.sink.connected(hello.from, &hello.peer_urls);
             let link = shared.links.lock().get(&hello.from).cloned();
             if let Some(link) = link {
-                link.called(address.ip(), hello.life);
+                link.called(address.ip(), &hello);
             }
             socket.set_read_timeout(FRAME_LOOK)?;
             let ended = receive(shared, &local, hello.from, &mut reader);
             socket.shutdown(Shutdown::Both);
             if !shared.stopping.load(Ordering::Acquire) {
-                probe::check_port(&*shared.sink, &shared.dialer, &shared.links, hello.from);
+                probe::check_port(&*shared.sink, &shared.links, hello.from);
             }
             ended
         }

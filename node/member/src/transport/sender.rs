@@ -11,7 +11,7 @@
 use super::dialer::{ConnectError, query_membership};
 use super::hello::{Hello, Purpose};
 use super::stream::PeerStream;
-use super::{Local, Sink};
+use super::{Local, Route, Sink};
 use crate::metrics::PeerMetrics;
 use crate::peer::{Capabilities, HelloRefusal};
 use crate::tls::Side;
@@ -39,8 +39,15 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
+type Connected = (PeerStream, PeerIncarnation, Capabilities);
+
 struct State {
+    /// The URLs in the membership.
     urls: Vec<String>,
+    /// The URLs in the peer's last hello. They differ after a restart at another address.
+    advertised: Vec<String>,
+    /// The route of the last connection.
+    route: Option<Route>,
     stream: Option<Arc<dyn Socket>>,
     life: Option<PeerIncarnation>,
     /// When `stream` was established, in ms, and the capabilities of the process at its other end.
@@ -83,6 +90,8 @@ impl Link {
     ) -> io::Result<Arc<Self>> {
         let state = State {
             urls,
+            advertised: Vec::new(),
+            route: None,
             stream: None,
             life: None,
             connection: None,
@@ -110,8 +119,18 @@ impl Link {
         self.state.lock().connection.clone()
     }
 
-    pub(super) fn urls(&self) -> Vec<String> {
-        self.state.lock().urls.clone()
+    pub(super) fn route(&self) -> Route {
+        let state = self.state.lock();
+        let stored = || self.route_to(&state.urls, &state.advertised);
+        state.route.clone().unwrap_or_else(stored)
+    }
+
+    fn route_to(&self, urls: &[String], advertised: &[String]) -> Route {
+        Route {
+            dialer: self.local.dialer.toward(urls, advertised),
+            urls: urls.to_vec(),
+            place: None,
+        }
     }
 
     /// Replaces the addresses; the next dial uses them.
@@ -126,8 +145,9 @@ impl Link {
     /// The peer has called us from `from`, in this life. A connection to an earlier life leads to a
     /// process that is gone, even if the network never says so; and where the peer is now, it
     /// knows before the resolver does.
-    pub(super) fn called(&self, from: IpAddr, life: PeerIncarnation) {
-        let mut state = self.state.lock();
+    pub(super) fn called(&self, from: IpAddr, hello: &Hello) {
+        let (mut state, life) = (self.state.lock(), hello.life);
+        state.advertised.clone_from(&hello.peer_urls);
         if state.stream.is_none() {
             state.caller = Some((from, life));
             self.wake.notify_one();
@@ -204,7 +224,7 @@ impl Link {
         let mut backoff = BACKOFF_MIN;
         let (mut complained, mut has_logged_lists) = (None, false);
         while let Some((urls, caller)) = self.target() {
-            match self.connect(&urls, caller) {
+            match self.connect_anywhere(&urls, caller) {
                 Ok((stream, life, capabilities)) => {
                     // The start script of Bitnami's image waits for these words of etcd.
                     tracing::info!(
@@ -277,16 +297,43 @@ impl Link {
         (!state.closed).then(|| (state.urls.clone(), caller))
     }
 
-    fn connect(
+    /// Tries the stored URLs, and then those that the peer has advertised. The stored ones come
+    /// first, because a member that restarts without its initial flags advertises the defaults.
+    fn connect_anywhere(
         &self,
         urls: &[String],
         caller: Option<IpAddr>,
-    ) -> Result<(PeerStream, PeerIncarnation, Capabilities), ConnectError> {
+    ) -> Result<Connected, ConnectError> {
+        let advertised = self.state.lock().advertised.clone();
+        let has_others = advertised.iter().any(|url| !urls.contains(url));
+        let failure = match self.connect(self.route_to(urls, &advertised), caller) {
+            Err(failure) if has_others && !failure.is_from_the_peer() => failure,
+            result => return result,
+        };
+        let moved = self.connect(self.route_to(&advertised, &advertised), None);
+        match moved {
+            Ok(_) => tracing::warn!(
+                peer = %format_args!("{:x}", self.peer),
+                stored = ?urls,
+                ?advertised,
+                "a peer is reachable only at the URLs that it advertises. Store them with `member \
+                 update`"
+            ),
+            // Another member listens there, so it is not tried again.
+            Err(ConnectError::Refused(HelloRefusal::OtherMember | HelloRefusal::OtherCluster)) => {
+                self.state.lock().advertised.clear();
+            }
+            Err(_) => {}
+        }
+        moved.or(Err(failure))
+    }
+
+    fn connect(&self, mut route: Route, caller: Option<IpAddr>) -> Result<Connected, ConnectError> {
         let hello = Hello {
             seen: self.sink.seen(self.peer),
             ..self.local.hello(self.peer, Purpose::Messages)
         };
-        let (stream, reply) = self.local.dialer.open(urls, caller, &hello)?;
+        let (stream, reply) = route.dialer.open(&route.urls, caller, &hello)?;
         if reply.member != self.peer {
             return Err(ConnectError::RefusedHere(HelloRefusal::OtherMember));
         }
@@ -304,6 +351,8 @@ impl Link {
             .socket()
             .set_write_timeout(WRITE_TIMEOUT)
             .map_err(ConnectError::Io)?;
+        route.place.clone_from(&stream.dialed);
+        self.state.lock().route = Some(route);
         Ok((stream, life, peer))
     }
 

@@ -3,6 +3,7 @@
 //! One thread reads and writes. Other threads may only shut the socket down. As with a plain
 //! socket, reads and writes use a shared reference. This module does not depend on frames.
 
+use super::address::Place;
 use crate::tls::{Port, Side};
 use quorate_api::tls::reason::{explain, explain_io, tls_error};
 use quorate_api::tls::{HandshakeFailure, Reason};
@@ -29,6 +30,8 @@ const WRITE_BYTES: usize = 256 << 10;
 pub(crate) struct PeerStream {
     socket: Arc<dyn Socket>,
     session: Option<RefCell<Session>>,
+    /// The other end, if this member has opened the connection.
+    pub(super) dialed: Option<Place>,
 }
 
 struct Session {
@@ -49,6 +52,7 @@ impl PeerStream {
         Self {
             socket,
             session: None,
+            dialed: None,
         }
     }
 
@@ -118,6 +122,7 @@ impl PeerStream {
         Ok(Self {
             socket,
             session: Some(RefCell::new(session)),
+            dialed: None,
         })
     }
 

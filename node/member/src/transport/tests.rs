@@ -186,6 +186,7 @@ impl Peer {
         let recorder = Arc::new(Recorder::default());
         let sink: Arc<dyn Sink> = recorder.clone();
         let port = PeerPort {
+            plaintext: Vec::new(),
             listeners: vec![listener],
             dialer: dialer.clone(),
         };

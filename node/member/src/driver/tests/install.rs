@@ -224,6 +224,7 @@ pub fn running<T>(
         backup_reports: Mutex::default(),
         pace: Mutex::default(),
         wants_turn: false.into(),
+        leader_lost_ms: 0.into(),
         is_watched: false.into(),
         ticks: AtomicU64::new(0),
         feature_level: 1.into(),
@@ -250,6 +251,7 @@ pub fn running<T>(
         usize::MAX,
     );
     let port = PeerPort {
+        plaintext: Vec::new(),
         listeners,
         dialer: Dialer::real(None),
     };

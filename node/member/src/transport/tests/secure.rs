@@ -85,7 +85,7 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     plain.identify(1, 7);
     // Each by the URL it believes in: no connection is made at all.
     let text = ask(&secure.url(), None).unwrap_err().to_string();
-    assert!(text.contains("has no --peer-cert-file"), "{text}");
+    assert!(text.contains("has no usable --peer-cert-file"), "{text}");
     let text = ask(&plain.url(), secure.tls.as_ref())
         .unwrap_err()
         .to_string();
@@ -97,6 +97,31 @@ fn a_peer_without_tls_and_one_with_it_refuse_each_other() {
     let wrong = secure.url().replace("https:", "http:");
     let error = ask(&wrong, None).unwrap_err();
     assert!(!matches!(error, ConnectError::Refused(_)), "{error}");
+}
+
+#[test]
+fn a_member_with_tls_dials_plaintext_only_after_that_peer_has_called() {
+    let ca = TestCa::new("ca");
+    let (mut secure, mut plain) = (member(&ca, 1), Peer::start());
+    secure.dial(&plain, 2);
+    let dialer = || secure.transport.route(2).unwrap().dialer;
+    assert!(!dialer().allows_plaintext);
+
+    plain.dialer.tls = Some(port(&ca.leaf("member", LOCAL), &ca).0);
+    plain.identify(2, 7);
+    plain.dial(&secure, 1);
+    secure.send(2, &PeerMessage::Ping { sent_ns: 1 });
+    plain
+        .recorder
+        .wait_for("the message", |seen| !seen.delivered.is_empty());
+    let elsewhere = ["http://127.0.0.1:1".to_owned()];
+    let advertised = [plain.url()];
+    assert!(
+        !secure
+            .dialer
+            .toward(&elsewhere, &advertised)
+            .allows_plaintext
+    );
 }
 
 #[test]
