@@ -5,7 +5,7 @@ use crate::config::NodeConfig;
 use quorate_base::env::Disk;
 use quorate_base::env::real::{RealDisk, SystemRng};
 use quorate_member::{LifecycleError, WAL_DIR, format1};
-use quorate_storage::format;
+use quorate_storage::{format, guard};
 use rustix::io::Errno;
 use std::fs::{self, Permissions};
 use std::io;
@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The entries of a data directory start with one of these.
-const OWN_ENTRIES: [&str; 9] = [
+const OWN_ENTRIES: [&str; 10] = [
+    "member",
     "identity",
     "wal",
     "history",
@@ -34,6 +35,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<RealDisk, RunError> {
     if let Some(why) = crate::snapshot::unfinished(dir) {
         return Err(RunError::Replica(LifecycleError::Failed(why)));
     }
+    guard::check(&disk).map_err(LifecycleError::from)?;
     // The member reports any error in this step when it opens the directory.
     if disk.create_dir("").is_ok() && lacks_hard_links(dir, |from, to| fs::hard_link(from, to)) {
         if !dir.join(WAL_DIR).exists() {
@@ -75,6 +77,22 @@ fn lacks_hard_links(dir: &Path, link: impl Fn(&Path, &Path) -> io::Result<()>) -
         Errno::XDEV,
     ];
     linked.is_err_and(|it| Errno::from_io_error(&it).is_some_and(|it| unsupported.contains(&it)))
+}
+
+/// Returns the error for a start in the directory of a removed member.
+pub(crate) fn removed(dir: &Path) -> RunError {
+    RunError::Replica(LifecycleError::Storage(quorate_storage::Error::Foreign {
+        path: dir.display().to_string(),
+        found: "belongs to a member that was removed from its cluster".to_owned(),
+        remedy: "To join as a new member, delete everything in the directory.",
+    }))
+}
+
+/// Keeps etcd from starting in the directory. A member on a full disk must still start.
+pub(crate) fn guard(disk: &dyn Disk) {
+    if let Err(error) = guard::create(disk) {
+        tracing::warn!(%error, "etcd could start in this data directory, with an empty store");
+    }
 }
 
 /// Removes the access of the group and of others, which a kubelet adds for `fsGroup` at each mount.

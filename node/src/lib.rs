@@ -34,6 +34,7 @@ pub mod flags;
 mod jwt;
 pub mod logging;
 mod options;
+mod peer_port;
 mod server;
 mod service;
 mod settings;
@@ -51,12 +52,11 @@ use jwt::Jwt;
 use quorate_base::env::real::{
     RealDisk, RealNetwork, SystemClock, SystemRng, raise_descriptor_limit,
 };
-use quorate_base::env::{Clock, Environment, Listener};
+use quorate_base::env::{Clock, Environment};
 use quorate_kv::Caller;
 use quorate_member::auto_compaction::{self, AutoCompactor};
 use quorate_member::metrics::Metrics;
 use quorate_member::tls;
-use quorate_member::transport::{Dialer, PeerPort};
 use quorate_member::{Limits, Running, WAL_DIR};
 use quorate_storage::format;
 use quorate_storage::inspect::Report;
@@ -129,6 +129,7 @@ impl Node {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let tls = tls::Ports::open(&config.tls, &clock, &metrics.tls)?;
         let mut service_config = service_config(&config, limits)?;
+        service_config.snapshot_format = options.snapshot_format;
         let settings = Settings::open(
             config.hot.clone(),
             config.settings_file.clone(),
@@ -141,15 +142,14 @@ impl Node {
             );
         }
         let auto_compaction = settings.auto_compaction();
-        let (listeners, peer_addrs) = listen_peers(&mut config)?;
+        let peer_tls = (tls.peer.clone())
+            .or_else(|| peer_port::dialing_tls(options.peer_dial_tls, &clock, &metrics));
+        let plaintext = &options.listen_peer_plaintext;
+        let (peers, peer_addrs) = peer_port::listen(&mut config, plaintext, peer_tls)?;
         let disk = Arc::new(data_dir::open(&config)?);
         let mut rng = SystemRng::open().map_err(RunError::Random)?;
         data_dir::migrate(&config, &(Arc::clone(&disk) as _), &mut rng)?;
         discovery::resolve(&mut config, &RealNetwork, &*disk).map_err(RunError::Discovery)?;
-        let peers = PeerPort {
-            listeners,
-            dialer: Dialer::real(tls.peer.clone()),
-        };
         let environment = Environment {
             disk: Arc::clone(&disk) as _,
             clock: Arc::clone(&clock),
@@ -157,6 +157,7 @@ impl Node {
         };
         let member = Running::start(&config, limits, environment, peers, Arc::clone(&metrics))?;
         disk.link_outlier().map_err(RunError::WalDir)?;
+        data_dir::guard(&*disk);
         data_dir::restrict(&config.data_dir);
         let (shutdown, settings) = (CancellationToken::new(), Arc::new(settings));
         let rng = Box::new(SystemRng::open().map_err(RunError::Random)?);
@@ -263,10 +264,13 @@ pub async fn run_with(options: NodeOptions) -> Result<(), RunError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(RunError::Signals)?;
     // Only through the admin service could its directory become that of another member.
     let ends_when_removed = options.config.listen_admin.is_none();
-    let disk_timeout_ms = options.disk_timeout_ms;
+    let (disk_timeout_ms, data_dir) = (options.disk_timeout_ms, options.config.data_dir.clone());
     // This order lets the watchdog outlive the node, whose end can wait for the disk.
     let (_watchdog, mut node);
     node = Node::start_with(options)?;
+    if ends_when_removed && node.member.was_removed_before() {
+        return Err(data_dir::removed(&data_dir));
+    }
     _watchdog = watchdog::start(node.member.handle(), disk_timeout_ms).map_err(RunError::Thread)?;
     tracing::info!(
         clients = ?node.client_addrs(),
@@ -327,26 +331,4 @@ fn service_config(config: &NodeConfig, limits: Limits) -> Result<service::Config
         jwt,
         ..service::Config::of(config, limits)
     })
-}
-
-type Listening = (Vec<Box<dyn Listener>>, Vec<SocketAddr>);
-
-/// Peer URLs that are not given are those of the ports.
-fn listen_peers(config: &mut NodeConfig) -> Result<Listening, RunError> {
-    let mut listeners = Vec::new();
-    let mut bound = Vec::new();
-    for &address in &config.listen_peer {
-        let failed = |source| RunError::ListenPeer { address, source };
-        let listener = RealNetwork::bind(address, &config.listen_peer, config.reuses_ports);
-        let listener = listener.map_err(failed)?;
-        let port = listener.local_addr().map_err(failed)?.port();
-        bound.push(SocketAddr::new(address.ip(), port));
-        listeners.push(Box::new(listener) as _);
-    }
-    if config.advertise_peer_urls.is_empty() {
-        let scheme = config.tls.peer.as_ref().map_or("http", |_| "https");
-        let urls = bound.iter().map(|address| format!("{scheme}://{address}"));
-        config.advertise_peer_urls = urls.collect();
-    }
-    Ok((listeners, bound))
 }

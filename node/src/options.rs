@@ -1,8 +1,11 @@
 //! The extensible configuration of a node.
 
 use crate::config::NodeConfig;
+use crate::snapshot::Format;
 use quorate_base::env::real::memory_limit;
 use quorate_member::Limits;
+use quorate_member::tls::PortTls;
+use std::net::SocketAddr;
 
 /// All settings of a node.
 ///
@@ -25,6 +28,12 @@ pub struct NodeOptions {
     pub memory_limit: Option<u64>,
     /// The node stops when its disk has not completed a write for this long, in ms. 0 means never.
     pub disk_timeout_ms: u64,
+    /// The format of a snapshot for a client that does not choose one, such as `etcdctl`.
+    pub snapshot_format: Format,
+    /// Further addresses at which a member with peer TLS accepts peers without it.
+    pub listen_peer_plaintext: Vec<SocketAddr>,
+    /// The certificate with which a member without peer TLS connects to `https://` peer URLs.
+    pub peer_dial_tls: Option<PortTls>,
 }
 
 impl From<NodeConfig> for NodeOptions {
@@ -33,6 +42,9 @@ impl From<NodeConfig> for NodeOptions {
             config,
             memory_limit: None,
             disk_timeout_ms: Limits::DISK_TIMEOUT_MS,
+            snapshot_format: Format::default(),
+            listen_peer_plaintext: Vec::new(),
+            peer_dial_tls: None,
         }
     }
 }

@@ -28,6 +28,7 @@ const DENIED: &str = "permission denied";
 const FOR_USERS: &str = "LeaseGrant MemberList Status RevisionAt AuthStatus Authenticate \
     Children Search Leases Claims Rights Overview Versions Routes";
 const FOR_ROOT: &str = "SlowRequests RaiseFeatureLevel BackupStatus Wait Keep List Set Remove \
+    RaiseRevision \
     Export Move Compact MemberAdd MemberRemove MemberUpdate MemberPromote Defragment Hash \
     HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable UserAdd UserList UserDelete \
     UserChangePassword UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleRevokePermission";

@@ -16,7 +16,7 @@ const ELECTION_MS_MAX: u64 = 50_000;
 pub(super) const LEARNERS_MAX: u64 = 256;
 pub(super) const NAME_BYTES_MAX: usize = 253;
 
-pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
+pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError> {
     let name = name(raw.text("name"), "name")?;
     if name.contains('/') && !raw.is_set("data-dir") {
         return Err(raw.invalid("name", "cannot be used as a directory name; set --data-dir"));
@@ -45,13 +45,19 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
         static_start(raw, &name, &advertise_peer_urls)?
     };
     let tls = tls::settings(raw)?;
-    tls::peer_urls_agree(&tls, "initial-advertise-peer-urls", &advertise_peer_urls)?;
+    let (flag, has_tls) = ("initial-advertise-peer-urls", tls.peer.is_some());
+    let listened = raw.text("listen-peer-urls");
+    let has_plaintext = !urls::list("listen-peer-urls", listened)?
+        .iter()
+        .all(|it| urls::is_secure(it));
+    tls::peer_urls_agree(flag, &advertise_peer_urls, has_tls, has_plaintext)?;
     if let Start::Static {
         initial_cluster, ..
     } = &start
     {
+        // While TLS is enabled one member at a time, the others can have either scheme.
         let urls = initial_cluster.iter().map(|member| &member.peer_url);
-        tls::peer_urls_agree(&tls, "initial-cluster", urls)?;
+        tls::peer_urls_agree("initial-cluster", urls, has_tls || dials_tls, true)?;
     }
     let config = NodeConfig {
         data_dir: data_dir(raw),
@@ -66,7 +72,7 @@ pub(super) fn build(raw: &Raw) -> Result<NodeConfig, UsageError> {
             text => urls::listen_addresses("listen-client-http-urls", text)?,
         },
         advertise_client_urls: urls::list("advertise-client-urls", &advertise_client)?,
-        listen_peer: urls::listen_addresses("listen-peer-urls", raw.text("listen-peer-urls"))?,
+        listen_peer: urls::listen_addresses_with("listen-peer-urls", listened, has_tls)?,
         advertise_peer_urls,
         listen_admin: match raw.text("listen-admin") {
             "" => None,

@@ -42,6 +42,7 @@ mod tokens;
 mod tolerance;
 mod urls;
 
+use crate::snapshot::Format;
 use crate::{NodeConfig, NodeOptions};
 use quorate_api::units;
 use quorate_member::Limits;
@@ -130,14 +131,24 @@ pub fn parse(
     Ok(match parse_options(called_as, args, env)? {
         // A setting that is added to the options must be rejected here, because it is dropped.
         ControlFlow::Continue((options, log)) => {
+            let has_format = options.snapshot_format != default_format(called_as);
             let NodeOptions {
                 config,
                 memory_limit,
                 disk_timeout_ms,
+                listen_peer_plaintext,
+                // Without these two, the node behaves as it did before they existed.
+                snapshot_format: _,
+                peer_dial_tls: _,
             } = options;
-            if memory_limit.is_some() || disk_timeout_ms != Limits::DISK_TIMEOUT_MS {
-                let message = "this program does not support --memory-limit and --disk-timeout. \
-                               Remove them, or make it call `parse_options`";
+            if memory_limit.is_some()
+                || disk_timeout_ms != Limits::DISK_TIMEOUT_MS
+                || !listen_peer_plaintext.is_empty()
+                || has_format
+            {
+                let message = "this program does not support --memory-limit, --disk-timeout, \
+                               --snapshot-format and mixed --listen-peer-urls. Remove them, or \
+                               make it call `parse_options`";
                 return Err(UsageError::unknown(message.to_owned()));
             }
             Request::Run(Box::new(config), log)
@@ -177,8 +188,8 @@ pub fn parse_options(
     if !raw.bool("managed")? {
         tolerance::adjust(&mut raw);
     }
-    tls::drop_unused_peer_files(&mut raw);
     tls::drop_unserved_suites(&mut raw)?;
+    let peer_dial_tls = tls::take_dialing_files(&mut raw);
     let config = if raw.is_set("id") || raw.is_set("port") || raw.is_set("peers") {
         short::build(&raw)?
     } else {
@@ -186,9 +197,20 @@ pub fn parse_options(
             raw.warnings
                 .push("--host has no effect without --id and --port".to_owned());
         }
-        build::build(&raw)?
+        build::build(&raw, peer_dial_tls.is_some())?
     };
+    let (flag, format) = ("listen-peer-urls", raw.text("snapshot-format"));
     let options = NodeOptions {
+        listen_peer_plaintext: match config.tls.peer {
+            Some(_) => urls::listen_addresses_with(flag, raw.text(flag), false)?,
+            None => Vec::new(),
+        },
+        peer_dial_tls,
+        snapshot_format: match format {
+            "" => default_format(called_as),
+            name => Format::of_name(name)
+                .ok_or_else(|| raw.invalid("snapshot-format", "is neither etcd nor quorate"))?,
+        },
         config,
         memory_limit: memory_limit(&raw)?,
         disk_timeout_ms: disk_timeout_ms(&raw)?,
@@ -197,6 +219,13 @@ pub fn parse_options(
         options,
         observing::log(called_as, raw)?,
     )))
+}
+
+const fn default_format(called_as: CalledAs) -> Format {
+    match called_as {
+        CalledAs::Etcd => Format::Etcd,
+        CalledAs::QuorateNode => Format::Quorate,
+    }
 }
 
 fn memory_limit(raw: &read::Raw) -> Result<Option<u64>, UsageError> {

@@ -224,6 +224,9 @@ const FLAGS: &[Flag] = &[
     flag("disk-timeout", "1m0s", Text, Served,
         "exit when the disk has not completed a write for this long; at least 5s, or 0 to wait \
          forever"),
+    flag("snapshot-format", "", Text, Served,
+        "the format that `etcdctl snapshot save` receives: etcd or quorate (default: etcd if the \
+         binary is named etcd)"),
     flag("quota-alarm", "", Bool, Served,
         "when the quota is exceeded, reject writes until `alarm disarm` (default: true, unless \
          --managed)"),

@@ -3,7 +3,7 @@
 //! The main invariant is that a port is never plaintext if TLS was requested for it. Its URL
 //! schemes and its certificate flags must agree. A member with client TLS also accepts plaintext
 //! clients only if that is explicit: with `--client-plaintext`, or with both an `http://` and an
-//! `https://` URL. The one exception comes from etcd: see [`drop_unused_peer_files`]. No file is
+//! `https://` URL. The one exception comes from etcd: see [`take_dialing_files`]. No file is
 //! opened here.
 
 use super::error::UsageError;
@@ -96,6 +96,8 @@ const ADMIN: Names = Names {
 pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     let common = common(raw)?;
     let client = client(raw, &common)?;
+    let has_certificate = files(raw, &PEER, &common)?.is_some();
+    schemes_agree(raw, "listen-peer-urls", &PEER, has_certificate)?;
     let peer = peer(raw, &common)?;
     let admin = admin(raw, &common)?;
     if !raw.text("listen-admin").is_empty() && peer.is_some() && admin.is_none() {
@@ -112,24 +114,26 @@ pub(super) fn settings(raw: &Raw) -> Result<Settings, UsageError> {
     })
 }
 
-/// As in etcd, members whose URLs all say `http://` speak without TLS, whatever files they have:
-/// many installations pass them regardless.
-pub(super) fn drop_unused_peer_files(raw: &mut Raw) {
+/// As in etcd, a member whose peer URLs all use `http://` listens without TLS, whatever files it
+/// has. Returns those files, if they are complete, for connections to `https://` peers.
+pub(super) fn take_dialing_files(raw: &mut Raw) -> Option<PortTls> {
     let mut listened = raw.text("listen-peer-urls").split(',');
     if !raw.is_set("listen-peer-urls") && raw.text("managed") == "true"
         || raw.text(PEER.cert).is_empty() && raw.bool("peer-auto-tls").ok() != Some(true)
         || listened.any(|url| urls::is_secure(url.trim()))
     {
-        return;
+        return None;
     }
+    let files = common(raw).and_then(|common| peer(raw, &common));
     for flag in FLAGS.iter().filter(|flag| flag.starts_with("peer-")) {
         raw.unset(flag);
     }
     raw.warnings.push(
-        "--listen-peer-urls is plaintext, so the peer certificate is not used, and any host that \
-         can reach the port can act as a member; use https://"
+        "--listen-peer-urls is plaintext, so the peer certificate does not protect this member, \
+         and any host that can reach the port can act as a member; use https://"
             .to_owned(),
     );
+    files.ok().flatten()
 }
 
 /// The TLS 1.3 suites, which are always on.
@@ -168,25 +172,26 @@ pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Refuses peer URLs whose scheme is not that of the peer port.
+/// Rejects peer URLs with a scheme that this member cannot use.
 pub(super) fn peer_urls_agree<'a>(
-    tls: &Settings,
     flag: &str,
     urls: impl IntoIterator<Item = &'a String>,
+    has_tls: bool,
+    has_plaintext: bool,
 ) -> Result<(), UsageError> {
     for url in urls {
-        match (urls::is_secure(url), tls.peer.is_some()) {
-            (true, true) | (false, false) => {}
-            (false, true) => {
+        match (urls::is_secure(url), has_tls, has_plaintext) {
+            (true, true, _) | (false, _, true) => {}
+            (false, _, false) => {
                 return refuse(format!(
                     "--{flag} \"{url}\" is plaintext, but --peer-cert-file enables TLS between \
                      members; use https://"
                 ));
             }
-            (true, false) => {
+            (true, false, _) => {
                 return refuse(format!(
                     "--{flag} \"{url}\" needs --peer-cert-file, --peer-key-file and \
-                     --peer-trusted-ca-file"
+                     --peer-trusted-ca-file, and an https:// URL in --listen-peer-urls"
                 ));
             }
         }
@@ -294,7 +299,6 @@ fn client(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
 
 fn peer(raw: &Raw, common: &Common) -> Result<Option<PortTls>, UsageError> {
     let files = files(raw, &PEER, common)?;
-    schemes_agree(raw, "listen-peer-urls", &PEER, files.is_some())?;
     let Some(mut tls) = files else {
         return Ok(None);
     };
@@ -415,7 +419,7 @@ fn schemes_agree(
 ) -> Result<(), UsageError> {
     let (cert, key) = (names.cert, names.key);
     let all = urls::list(flag, raw.text(flag))?;
-    let may_mix = flag == "listen-client-urls" && all.iter().any(|url| urls::is_secure(url));
+    let may_mix = flag != "listen-client-http-urls" && all.iter().any(|url| urls::is_secure(url));
     for url in all {
         match (urls::is_secure(&url), has_certificate) {
             (true, true) | (false, false) => {}

@@ -27,8 +27,9 @@ mod pieces;
 #[cfg(test)]
 mod tests;
 
+use crate::service::Open;
 use crate::service::{LONG_ANSWER_THREADS_MAX, Service};
-use conn::connection::{self, Connection, Open, Surface};
+use conn::connection::{self, Connection, Surface};
 use conn::connection_limit::{ConnectionLimit, Permit};
 pub use conn::listeners::ServeError;
 use conn::listeners::{ClientPort, Listeners};

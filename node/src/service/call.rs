@@ -12,6 +12,7 @@ use crate::backup::Backups;
 use crate::config::{Comparing, NodeConfig, REQUEST_BYTES_MAX, Start, Tokens};
 use crate::jwt::Jwt;
 use crate::settings::Settings;
+use crate::snapshot::Format;
 use prometheus::IntCounter;
 use quorate_base::env::locks::Mutex;
 use quorate_base::env::threads::offload;
@@ -78,6 +79,8 @@ pub struct Config {
     pub certificates_are_users: bool,
     /// Whether an empty data directory joins a cluster by the flags, without the admin service.
     pub starts_from_flags: bool,
+    /// The format of a snapshot for a client that does not choose one.
+    pub snapshot_format: Format,
     /// The node's continuous backup and restore.
     pub backups: Backups,
 }
@@ -108,6 +111,7 @@ impl Config {
             takes_passwords: node.tokens != Tokens::Off,
             certificates_are_users: node.certificates_are_users,
             starts_from_flags: node.start != Start::Managed,
+            snapshot_format: Format::default(),
             backups: Backups::default(),
         }
     }

@@ -138,7 +138,14 @@ impl Service {
         excluded_alarms: &[String],
     ) -> Result<(), String> {
         let member = self.handle.status();
-        let mut alarms = self.alarms().into_iter().map(|alarm| alarm.kind.name());
+        // A full volume rejects writes as that alarm does.
+        let full = self
+            .handle
+            .volume()
+            .is_short()
+            .then_some(AlarmKind::NoSpace);
+        let raised = self.alarms().into_iter().map(|alarm| alarm.kind);
+        let mut alarms = raised.chain(full).map(AlarmKind::name);
         let alarm = alarms.find(|name| !excluded_alarms.iter().any(|it| it == name));
         let outcome = if let Some(name) = alarm {
             Err(format!("ALARM {name}"))

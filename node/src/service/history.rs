@@ -2,9 +2,11 @@
 
 use super::call::Call;
 use super::errors::{self, Code, Status};
+use super::kv::propose;
 use super::permissions::Request;
 use bytes::Bytes;
-use quorate_kv::{Interval, KeyChange, Revision, Uncertain};
+use quorate_base::feature_level::FeatureLevel;
+use quorate_kv::{Interval, KeyChange, Op, REVISION_MAX, Revision, Uncertain};
 
 impl Call<'_> {
     /// What this member takes for the time, ms since 1970.
@@ -36,6 +38,22 @@ impl Call<'_> {
             );
             Status::new(Code::OutOfRange, why)
         })
+    }
+
+    /// Makes the revision exceed `above`, and returns it.
+    pub(crate) async fn raise_revision(self, above: Revision) -> Result<Revision, Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        if above.0 > REVISION_MAX {
+            let why = format!("quorate: the revision cannot be raised above {REVISION_MAX}");
+            return Err(Status::new(Code::OutOfRange, why));
+        }
+        let reader = self.client.fresh_reader(Request::Maintenance).await?;
+        if reader.members().feature_level < FeatureLevel::TIMESTAMPS {
+            let why = "quorate: raising the revision requires feature level 4: upgrade every \
+                       member, and run `quorate feature-level raise`";
+            return Err(Status::new(Code::FailedPrecondition, why));
+        }
+        Ok(propose(self.client, Op::RaiseRevision(above)).await?.0)
     }
 
     /// The last changes of a key, the newest first; at most `limit`. With them the point of

@@ -1,4 +1,4 @@
-//! etcd's Maintenance service; snapshots are in `snapshot`.
+//! etcd's Maintenance service, apart from `snapshot` and `defragment`.
 
 use super::call::{Call, Service};
 use super::errors::{self, Code, Status};
@@ -205,7 +205,7 @@ impl Call<'_> {
         Err(match numbers.as_deref() {
             Ok([3, 6] | [3, 6, _]) => Status::new(
                 Code::FailedPrecondition,
-                "quorate: etcd 3.6 cannot read this data; copy the keys with `quorate migrate`",
+                "quorate: etcd 3.6 cannot read this data; use `quorate snapshot export --format etcd`",
             ),
             Ok([_, _] | [_, _, _]) => errors::DOWNGRADE_TARGET,
             _ => errors::DOWNGRADE_FORMAT,
@@ -219,14 +219,6 @@ impl Call<'_> {
         let (previous, service) = (reader.members().feature_level, &self.client.service);
         service.handle.raise_feature_level().await?;
         Ok((previous, service.reader()?.members().feature_level))
-    }
-
-    /// Answers at once: space is reclaimed in the background, all the time.
-    pub async fn defragment(self) -> Result<(), Status> {
-        let _room = self.enter(Request::Maintenance).await?;
-        let metrics = &self.client.service.metrics.server;
-        metrics.defrag_duration.observe(0.0);
-        Ok(())
     }
 
     /// Hashes the stored versions (up to a revision), for members to be compared. Returns the

@@ -145,3 +145,19 @@ fn hex(id: u64) -> String {
 fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
+
+/// Adds one to a gauge until it is dropped.
+pub struct Open(prometheus::IntGauge);
+
+impl Open {
+    pub fn new(gauge: prometheus::IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

@@ -330,12 +330,14 @@ impl<'a> Call<'a> {
         Ok(Entered { _room, scope })
     }
 
-    /// Waits while the member starts. A call that requires a leader also waits for the first one.
+    /// Waits while the member starts. A call that requires a leader also waits for the first one,
+    /// and for the end of a fast failover.
     pub(crate) async fn await_start(self) -> Result<(), Status> {
         let service = &self.client.service;
         service.started().await?;
         if self.terms.needs_leader {
             service.awake().await;
+            service.failed_over().await;
         }
         Ok(())
     }

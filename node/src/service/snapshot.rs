@@ -3,36 +3,57 @@
 //! While the cluster receives writes, the stream pauses most of the time, because write latency
 //! matters more than backup speed.
 
-use super::call::{Call, Client};
-use super::errors::{self, Status};
+use super::call::{Call, Client, Service};
+use super::errors::{self, Code, Status};
 use super::permissions::Request;
+use crate::snapshot::{Error, Format, write_etcd};
 use bytes::Bytes;
+use quorate_base::env::threads::{sleep, spawn, wait_for};
 use quorate_base::env::within;
-use quorate_kv::{self as kv, Archive};
+use quorate_kv::{self as kv, Archive, Reader};
+use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// How often, and for how long, to check whether the applied state is durable.
 const DURABLE_INTERVAL: Duration = Duration::from_millis(10);
 const DURABLE_TIMEOUT: Duration = Duration::from_secs(10);
+const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(1);
+/// An export delays compaction, so it ends if its client reads nothing for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// Only this much of the time for a piece counts as work, because a slow client is no burden.
 const WORK_MAX: Duration = Duration::from_millis(20);
 
 /// A snapshot under way. It keeps its segments on the disk until it is dropped.
 pub struct Download {
-    archive: Archive,
+    source: Source,
     began_ns: u64,
-    /// When the last piece was begun, and its size.
-    last: Option<(u64, u64)>,
     _turn: OwnedSemaphorePermit,
 }
+
+enum Source {
+    /// With the time at which the last piece was begun, and its size.
+    Native(Box<Archive>, Option<(u64, u64)>),
+    /// The pieces from the thread that exports, and the bytes that follow the last one.
+    Etcd(mpsc::Receiver<(Bytes, u64)>, Outcome, u64),
+}
+
+type Outcome = tokio::sync::oneshot::Receiver<Result<(), Error>>;
 
 impl Call<'_> {
     /// A snapshot with every write that was acknowledged before this call. Without a quorum, when
     /// a backup is needed most, it holds what this member has.
     pub async fn snapshot(self) -> Result<Download, Status> {
+        self.snapshot_as(None).await
+    }
+
+    /// Like [`Call::snapshot`], in the given format or in the node's. A full disk has no space for
+    /// a native snapshot, so the client then gets etcd's format, which restores the same data.
+    pub(crate) async fn snapshot_as(self, format: Option<Format>) -> Result<Download, Status> {
         let _room = self.enter(Request::Snapshot).await?;
         let service = &self.client.service;
         let turn = Arc::clone(&service.snapshots).try_acquire_owned();
@@ -40,56 +61,120 @@ impl Call<'_> {
         if service.member().leader != 0 {
             service.handle.read_barrier().await?;
         }
-        let backup = self.client.reader(Request::Snapshot)?.backup();
+        let (reader, began_ns) = (
+            self.client.reader(Request::Snapshot)?,
+            service.clock.monotonic_ns(),
+        );
+        let source = match format.unwrap_or(service.config.snapshot_format) {
+            Format::Etcd => export(service, reader)?,
+            Format::Quorate => match self.native(&reader).await {
+                Err(_) if service.handle.volume().is_short() => export(service, reader)?,
+                archive => Source::Native(Box::new(archive?), None),
+            },
+        };
+        Ok(Download {
+            source,
+            began_ns,
+            _turn,
+        })
+    }
+
+    async fn native(self, reader: &Reader) -> Result<Archive, Status> {
+        let (service, backup) = (&self.client.service, reader.backup());
         let durable = async {
             while !backup.is_ready() {
                 service.clock.timer(DURABLE_INTERVAL).await;
             }
         };
-        within(&*service.clock, DURABLE_TIMEOUT, durable)
-            .await
-            .ok_or(errors::TIMEOUT)?;
-        let began_ns = service.clock.monotonic_ns();
-        self.client
-            .offload(move || {
-                Ok(Download {
-                    archive: backup.take()?,
-                    began_ns,
-                    last: None,
-                    _turn,
-                })
-            })
-            .await
+        let timeout = match service.handle.volume().is_short() {
+            true => FULL_DISK_TIMEOUT,
+            false => DURABLE_TIMEOUT,
+        };
+        let durable = within(&*service.clock, timeout, durable).await;
+        durable.ok_or(errors::TIMEOUT)?;
+        self.client.offload(move || Ok(backup.take()?)).await
     }
+}
+
+/// Starts a thread that writes etcd's format, and that ends when the receiver is dropped.
+fn export(service: &Arc<Service>, reader: Arc<Reader>) -> Result<Source, Status> {
+    let ((pieces, received), (done, outcome)) = (mpsc::channel(1), tokio::sync::oneshot::channel());
+    let service = Arc::clone(service);
+    let work = move || {
+        let (export, log) = (reader.export(), reader.log());
+        let mut began_ns = service.clock.monotonic_ns();
+        let result = write_etcd(&export, &mut |piece, remaining_bytes| {
+            let took = Duration::from_nanos(service.clock.monotonic_ns() - began_ns);
+            sleep(service.handle.rest_after(took.min(WORK_MAX), PIECE_BYTES));
+            if !service.reader().is_ok_and(|it| it.log().is_same(&log)) {
+                return Err(io::Error::other("the member has replaced its state").into());
+            }
+            let sent = wait_for(
+                &mut pin!(pieces.send((piece, remaining_bytes))),
+                STALL_TIMEOUT,
+            );
+            began_ns = service.clock.monotonic_ns();
+            let stalled = || io::Error::other("the client has read nothing for a minute").into();
+            sent.and_then(Result::ok).ok_or_else(stalled)
+        });
+        drop(done.send(result));
+    };
+    spawn("snapshot-export", work).map_err(|error| failed(&error))?;
+    Ok(Source::Etcd(received, outcome, 0))
+}
+
+/// etcdctl would repeat a call that is `Unavailable` without end.
+fn failed(error: &dyn std::error::Error) -> Status {
+    Status::new(
+        Code::Aborted,
+        format!("quorate: the snapshot failed: {error}"),
+    )
 }
 
 impl Download {
     /// The next piece of the file, and the rest.
     pub async fn next(mut self, client: &Client) -> Result<Option<(Bytes, Self)>, Status> {
         let (service, clock) = (&client.service, &client.service.clock);
-        if let Some((last_ns, bytes)) = self.last {
-            let took = Duration::from_nanos(clock.monotonic_ns() - last_ns);
-            let rest = service.handle.rest_after(took.min(WORK_MAX), bytes);
-            if !rest.is_zero() {
-                clock.timer(rest).await;
+        let piece;
+        (piece, self.source) = match self.source {
+            Source::Native(mut archive, last) => {
+                if let Some((last_ns, bytes)) = last {
+                    let took = Duration::from_nanos(clock.monotonic_ns() - last_ns);
+                    let rest = service.handle.rest_after(took.min(WORK_MAX), bytes);
+                    if !rest.is_zero() {
+                        clock.timer(rest).await;
+                    }
+                }
+                let now_ns = clock.monotonic_ns();
+                let read = move || {
+                    let piece = archive.next_piece().map_err(kv::Error::from)?;
+                    let last = piece.as_ref().map(|piece| (now_ns, piece.len() as u64));
+                    Ok((piece, Source::Native(archive, last)))
+                };
+                client.offload(read).await?
             }
-        }
-        let (began_ns, now_ns) = (self.began_ns, clock.monotonic_ns());
-        let read = move || {
-            let piece = self.archive.next_piece().map_err(kv::Error::from)?;
-            self.last = piece.as_ref().map(|piece| (now_ns, piece.len() as u64));
-            Ok(piece.map(|piece| (piece, self)))
+            Source::Etcd(mut pieces, mut outcome, _) => {
+                let (piece, remaining_bytes) = pieces.recv().await.unzip();
+                if piece.is_none() {
+                    let result = (&mut outcome).await.or(Err(errors::STOPPED))?;
+                    result.map_err(|error| failed(&error))?;
+                }
+                let remaining_bytes = remaining_bytes.unwrap_or(0);
+                (piece, Source::Etcd(pieces, outcome, remaining_bytes))
+            }
         };
-        let next = client.offload(read).await?;
-        if next.is_none() {
-            let took_s = clock.seconds_since(began_ns);
+        if piece.is_none() {
+            let took_s = clock.seconds_since(self.began_ns);
             service.metrics.server.snapshot_duration.observe(took_s);
         }
-        Ok(next)
+        Ok(piece.map(|piece| (piece, self)))
     }
 
     /// Bytes still to come, without the digest that ends the file.
     pub fn remaining_bytes(&self) -> u64 {
-        self.archive.remaining_bytes()
+        match &self.source {
+            Source::Native(archive, _) => archive.remaining_bytes(),
+            Source::Etcd(_, _, remaining_bytes) => *remaining_bytes,
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Requests that arrive while the member starts. They wait instead of getting a wrong response.
+//! Requests that arrive while the member starts or has just lost its leader. They wait instead of
+//! getting a wrong response.
 
 use super::call::Service;
 use super::errors::{self, Status};
@@ -45,6 +46,15 @@ impl Service {
     pub(crate) async fn awake(&self) {
         if !self.is_awake.load(Ordering::Relaxed) {
             Box::pin(self.wake_up()).await;
+        }
+    }
+
+    /// Waits for the next leader, until one election timeout after the last one was lost. An etcd
+    /// member would not have noticed the loss before then, so its clients do not expect an error.
+    pub(super) async fn failed_over(&self) {
+        let is_recent = |lost_ms| self.now_ms() < lost_ms + self.config.election_ms;
+        while self.handle.leader_lost_ms().is_some_and(is_recent) {
+            self.clock.timer(POLL_INTERVAL).await;
         }
     }
 

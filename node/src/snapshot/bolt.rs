@@ -10,23 +10,28 @@ use quorate_base::codec::{u32_at, u64_at};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-const MAGIC: u32 = 0xED0C_DAED;
-const VERSION: u32 = 2;
+pub(super) const MAGIC: u32 = 0xED0C_DAED;
+pub(super) const VERSION: u32 = 2;
 /// Of a page, of each element in it, and of a bucket alike.
-const HEADER_BYTES: usize = 16;
-const BRANCH: u32 = 1;
-const LEAF: u32 = 2;
+pub(super) const HEADER_BYTES: usize = 16;
+pub(super) const BRANCH: u32 = 1;
+pub(super) const LEAF: u32 = 2;
 const DEPTH_MAX: usize = 64;
 /// With its overflow: a few of the largest values.
 const PAGE_BYTES_MAX: u64 = 128 << 20;
 const BAD_PAGE: Error = Error::Damaged("a database page is malformed");
 
-type Visit<'a> = &'a mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>;
-
 pub(super) struct Database {
     file: File,
     meta: Meta,
-    /// Bytes that a walk may still read. A tree has no page twice, so this ends a loop.
+}
+
+/// The keys and values of a bucket, in order.
+pub(super) struct Rows<'d> {
+    database: &'d Database,
+    /// The pages from the root down, each with the number of its elements that were visited.
+    path: Vec<(Bytes, usize)>,
+    /// The bytes that may still be read. A tree has no page twice, so this ends a loop.
     budget: u64,
 }
 
@@ -42,8 +47,7 @@ impl Meta {
         let mut bytes = [0; 64];
         file.read_exact_at(&mut bytes, offset + HEADER_BYTES as u64)
             .ok()?;
-        let fnv = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        let is_whole = bytes[..56].iter().fold(0xcbf2_9ce4_8422_2325, fnv) == u64_at(&bytes, 56);
+        let is_whole = checksum(&bytes[..56]) == u64_at(&bytes, 56);
         let is_known = (u32_at(&bytes, 0), u32_at(&bytes, 4)) == (MAGIC, VERSION);
         (is_whole && is_known).then(|| Self {
             page_bytes: u32_at(&bytes, 8).into(),
@@ -63,74 +67,96 @@ impl Database {
         } else {
             first
         };
-        Ok(Self {
-            file,
-            meta,
-            budget: 0,
-        })
+        Ok(Self { file, meta })
     }
 
-    /// Visits keys and values of a bucket in order. Returns whether there is one of this name.
-    pub(super) fn each(&mut self, name: &str, visit: Visit<'_>) -> Result<bool, Error> {
-        self.budget = self.file.metadata()?.len();
-        let (root, mut bucket) = (self.page(self.meta.root)?, None);
-        self.walk(&root, 0, &mut |key, value| {
+    /// Returns whether bbolt has never written to the file.
+    pub(super) const fn is_unchanged(&self) -> bool {
+        self.meta.transaction <= 1
+    }
+
+    /// Returns the rows of a bucket, or `None` if the file has no bucket of this name.
+    pub(super) fn rows(&self, name: &str) -> Result<Option<Rows<'_>>, Error> {
+        let mut rows = Rows {
+            database: self,
+            path: Vec::new(),
+            budget: self.file.metadata()?.len(),
+        };
+        rows.descend(self.meta.root)?;
+        while let Some((key, bucket)) = rows.next()? {
             if key == name {
-                bucket = Some(value);
+                rows.path.clear();
+                match u64_at(&part(&bucket, 0, HEADER_BYTES)?, 0) {
+                    // A small bucket holds its only page itself.
+                    0 => rows.path.push((bucket.slice(HEADER_BYTES..), 0)),
+                    id => rows.descend(id)?,
+                }
+                return Ok(Some(rows));
             }
-            Ok(())
-        })?;
-        let Some(bucket) = bucket else {
-            return Ok(false);
-        };
-        let page = match u64_at(&part(&bucket, 0, HEADER_BYTES)?, 0) {
-            // A small one holds its only page itself.
-            0 => bucket.slice(HEADER_BYTES..),
-            id => self.page(id)?,
-        };
-        self.walk(&page, 0, visit).map(|()| true)
-    }
-
-    fn page(&mut self, id: u64) -> Result<Bytes, Error> {
-        let offset = id.checked_mul(self.meta.page_bytes).ok_or(BAD_PAGE)?;
-        let mut page = vec![0; HEADER_BYTES];
-        self.file
-            .read_exact_at(&mut page, offset)
-            .or(Err(BAD_PAGE))?;
-        let bytes = (1 + u64::from(u32_at(&page, 12))) * self.meta.page_bytes;
-        if u64_at(&page, 0) != id || bytes > self.budget.min(PAGE_BYTES_MAX) {
-            return Err(BAD_PAGE);
         }
-        self.budget -= bytes;
-        page.resize(bytes as usize, 0);
-        self.file
-            .read_exact_at(&mut page, offset)
-            .or(Err(BAD_PAGE))?;
-        Ok(page.into())
+        Ok(None)
     }
 
-    fn walk(&mut self, page: &Bytes, depth: usize, visit: Visit<'_>) -> Result<(), Error> {
-        let kind_and_count = u32_at(&part(page, 0, HEADER_BYTES)?, 8);
-        for number in 1..=(kind_and_count >> 16) as usize {
-            let at = number * HEADER_BYTES;
+    /// Visits the rows of a bucket, if the file has it.
+    pub(super) fn each(
+        &self,
+        name: &str,
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut rows = self.rows(name)?;
+        while let Some((key, value)) = rows.as_mut().map_or(Ok(None), Rows::next)? {
+            visit(key, value)?;
+        }
+        Ok(())
+    }
+}
+
+impl Rows<'_> {
+    pub(super) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, Error> {
+        while let Some((page, visited)) = self.path.last_mut() {
+            let kind_and_count = u32_at(&part(page, 0, HEADER_BYTES)?, 8);
+            if *visited == (kind_and_count >> 16) as usize {
+                self.path.pop();
+                continue;
+            }
+            *visited += 1;
+            let at = *visited * HEADER_BYTES;
             let element = part(page, at, HEADER_BYTES)?;
             match kind_and_count & 0xffff {
-                BRANCH if depth < DEPTH_MAX => {
-                    let child = self.page(u64_at(&element, 8))?;
-                    self.walk(&child, depth + 1, visit)?;
-                }
+                BRANCH => self.descend(u64_at(&element, 8))?,
                 LEAF => {
                     let [distance, key, value] = [4, 8, 12].map(|at| u32_at(&element, at) as usize);
-                    visit(
-                        part(page, at + distance, key)?,
-                        part(page, at + distance + key, value)?,
-                    )?;
+                    let value = part(page, at + distance + key, value)?;
+                    return Ok(Some((part(page, at + distance, key)?, value)));
                 }
                 _ => return Err(BAD_PAGE),
             }
         }
+        Ok(None)
+    }
+
+    fn descend(&mut self, id: u64) -> Result<(), Error> {
+        let Database { file, meta } = self.database;
+        let offset = id.checked_mul(meta.page_bytes).ok_or(BAD_PAGE)?;
+        let mut page = vec![0; HEADER_BYTES];
+        file.read_exact_at(&mut page, offset).or(Err(BAD_PAGE))?;
+        let bytes = (1 + u64::from(u32_at(&page, 12))) * meta.page_bytes;
+        let fits = bytes <= self.budget.min(PAGE_BYTES_MAX) && self.path.len() <= DEPTH_MAX;
+        if u64_at(&page, 0) != id || !fits {
+            return Err(BAD_PAGE);
+        }
+        self.budget -= bytes;
+        page.resize(bytes as usize, 0);
+        file.read_exact_at(&mut page, offset).or(Err(BAD_PAGE))?;
+        self.path.push((page.into(), 0));
         Ok(())
     }
+}
+
+/// Returns the FNV-1a hash that protects a meta page.
+pub(super) fn checksum(bytes: &[u8]) -> u64 {
+    let step = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 fn part(page: &Bytes, at: usize, len: usize) -> Result<Bytes, Error> {

@@ -50,3 +50,9 @@ pub enum Error {
     #[error(transparent)]
     Member(#[from] LifecycleError),
 }
+
+impl From<kv::Error> for Error {
+    fn from(error: kv::Error) -> Self {
+        Self::Io(io::Error::other(error))
+    }
+}

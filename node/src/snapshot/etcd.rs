@@ -1,45 +1,150 @@
 //! Reads the contents of an etcd database: every version of every key, leases, users and roles.
+//!
+//! A file that `export.rs` has written also has times, authors and keyspaces. They are used only
+//! while etcd has not changed the file.
 
-use super::bolt::Database;
+use super::bolt::{Database, Rows};
 use super::error::Error;
 use bytes::Bytes;
 use quorate_api::authpb::permission::Type;
 use quorate_api::{authpb, mvccpb};
 use quorate_kv::auth::{AuthStatus, Permission, ROOT, User, merged};
-use quorate_kv::{Imported, Interval, KeyValue, LeaseId, Revision};
+use quorate_kv::{Export, Imported, Interval, KeyValue, LeaseId, Revision};
+use quorate_storage::revision_log::{Record, unpack_records};
 use std::fs::File;
+use std::io;
 
 const BAD_ROW: Error = Error::Damaged("a database record is malformed");
 /// Leaves every counter room to grow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-type Take<'a> = &'a mut dyn FnMut(Imported) -> Result<(), Error>;
+/// The name of our additional bucket, and the version of its format.
+pub(super) const EXTRAS: &str = "quorate";
+const EXTRAS_FORMAT: u32 = 1;
+
+type Take<'a> = &'a mut dyn FnMut(Imported<'_>) -> Result<(), Error>;
 
 #[derive(prost::Message)]
-struct Lease {
+pub(super) struct Lease {
     #[prost(int64, tag = "1")]
-    id: i64,
+    pub id: i64,
     #[prost(uint64, tag = "2")]
-    ttl: u64,
+    pub ttl: u64,
+}
+
+/// The first row of the additional bucket.
+#[derive(prost::Message)]
+pub struct Extras {
+    #[prost(uint32, tag = "1")]
+    format: u32,
+    /// The store's revision.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+    /// The number of keyspaces.
+    #[prost(uint64, tag = "3")]
+    pub keyspaces: u64,
+}
+
+impl Extras {
+    pub(super) fn of(export: &Export) -> Self {
+        Self {
+            format: EXTRAS_FORMAT,
+            revision: export.revision,
+            keyspaces: export.keyspaces.all().len() as u64,
+        }
+    }
+
+    /// Describes a file that Quorate has written in etcd's format. Returns `None` for any other.
+    pub fn read(file: File) -> Option<Self> {
+        Some(Self::find(&Database::open(file).ok()?).ok()??.0)
+    }
+
+    fn find(database: &Database) -> Result<Option<(Self, Rows<'_>)>, Error> {
+        let Some(mut rows) = database.rows(EXTRAS)?.filter(|_| database.is_unchanged()) else {
+            return Ok(None);
+        };
+        let extras: Self = decode(rows.next()?.ok_or(BAD_ROW)?.1)?;
+        if extras.format != EXTRAS_FORMAT {
+            let why = "a later version of Quorate has written it. Use that version";
+            return Err(io::Error::other(why).into());
+        }
+        Ok(Some((extras, rows)))
+    }
+}
+
+/// The bucket of versions.
+struct Versions<'d> {
+    rows: Rows<'d>,
+    last: (Revision, u32),
+}
+
+impl Versions<'_> {
+    fn next(&mut self) -> Result<Option<(KeyValue, u32)>, Error> {
+        while let Some((name, row)) = self.rows.next()? {
+            // etcdutl leaves an empty row when it raises the revision. A compaction says the same.
+            if !row.is_empty() {
+                let (kv, sub) = version(&name, row)?;
+                let before = std::mem::replace(&mut self.last, (kv.mod_revision, sub));
+                return (before < self.last)
+                    .then_some(Some((kv, sub)))
+                    .ok_or(BAD_ROW);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next version, which must belong to this revision.
+    fn next_of(&mut self, revision: u64) -> Result<KeyValue, Error> {
+        let kv = self.next()?.map(|(kv, _)| kv);
+        kv.filter(|kv| kv.mod_revision.0.cast_unsigned() == revision)
+            .ok_or(BAD_ROW)
+    }
+}
+
+/// Replays the records of the additional bucket. Each placeholder stands for the next version.
+fn read_extras(
+    mut rows: Rows<'_>,
+    mut versions: Versions<'_>,
+    take: Take<'_>,
+) -> Result<(), Error> {
+    let mut last = None;
+    while let Some((_, block)) = rows.next()? {
+        for record in unpack_records(&block).ok_or(BAD_ROW)? {
+            if let Record::Delete { mod_rev, .. } | Record::DeleteRange { mod_rev, .. } = record
+                && last.replace(mod_rev) >= Some(mod_rev)
+            {
+                return Err(BAD_ROW);
+            }
+            match record {
+                Record::Delete { mod_rev, made, .. } => {
+                    let (kv, sub) = (versions.next_of(mod_rev.main)?, mod_rev.sub);
+                    take(Imported::Version { kv, sub, made })?;
+                    continue;
+                }
+                Record::DeleteRange { keys, mod_rev, .. } if keys > 0 => {
+                    (0..keys).try_for_each(|_| versions.next_of(mod_rev.main).map(drop))?;
+                }
+                Record::Compaction { revision, .. } if revision < NUMBER_MAX => {}
+                Record::Meta { .. } => {}
+                _ => return Err(BAD_ROW),
+            }
+            take(Imported::Record(record))?;
+        }
+    }
+    versions.next()?.map_or(Ok(()), |_| Err(BAD_ROW))
 }
 
 pub(super) fn read(file: File, take: Take<'_>) -> Result<(), Error> {
-    let mut database = Database::open(file)?;
-    let mut last = (Revision(0), 0);
-    let has_keys = database.each("key", &mut |name, row| {
-        if row.is_empty() {
-            // Left by etcdutl when it makes the revision leap; a compaction says the same.
-            return Ok(());
-        }
-        let (kv, sub) = version(&name, row)?;
-        if (kv.mod_revision, sub) <= last {
-            return Err(BAD_ROW);
-        }
-        last = (kv.mod_revision, sub);
-        take(Imported::Version(kv, sub))
-    })?;
-    if !has_keys {
-        return Err(Error::Unknown);
+    let database = Database::open(file)?;
+    let mut versions = Versions {
+        rows: database.rows("key")?.ok_or(Error::Unknown)?,
+        last: (Revision(0), 0),
+    };
+    if let Some((_, rows)) = Extras::find(&database)? {
+        return read_extras(rows, versions, take);
+    }
+    while let Some((kv, sub)) = versions.next()? {
+        take(Imported::Version { kv, sub, made: 0 })?;
     }
     database.each("meta", &mut |name, row| match &name[..] {
         b"scheduledCompactRev" | b"finishedCompactRev" => {
@@ -54,7 +159,7 @@ pub(super) fn read(file: File, take: Take<'_>) -> Result<(), Error> {
             ttl,
         })
     })?;
-    read_auth(&mut database, take)
+    read_auth(&database, take)
 }
 
 /// Its name is the revision, `_`, the place within the revision, and `t` for a deletion.
@@ -80,7 +185,7 @@ fn version(name: &[u8], row: Bytes) -> Result<(KeyValue, u32), Error> {
     Ok((kv, sub.ok_or(BAD_ROW)?))
 }
 
-fn read_auth(database: &mut Database, take: Take<'_>) -> Result<(), Error> {
+fn read_auth(database: &Database, take: Take<'_>) -> Result<(), Error> {
     let mut status = AuthStatus::default();
     database.each("auth", &mut |name, row| {
         match &name[..] {

@@ -3,31 +3,78 @@
 //! It works offline, on files only. A member never starts from a partial restore.
 
 mod bolt;
+mod bolt_writer;
+mod directory;
 mod error;
 mod etcd;
+mod export;
 mod staging;
 
 pub use error::Error;
-// For the `quorate` binary. It is not part of the library's API.
-#[doc(hidden)]
-pub use staging::Staging;
+// For the `quorate` binary. They are not part of the library's API.
 pub(crate) use staging::unfinished;
+#[doc(hidden)]
+pub use {
+    directory::{Salvaged, is_data_directory, salvage},
+    etcd::Extras,
+    export::write_etcd,
+    quorate_kv::Store,
+    staging::Staging,
+};
 
 use crate::config::NodeConfig;
 use quorate_backup::restore::{Destination, handover};
 use quorate_base::env::real::RealDisk;
-use quorate_kv::{Import, Revision, Store};
+use quorate_kv::{Import, Revision};
 use quorate_member::HISTORY_DIR;
 use quorate_storage::archive::{ARCHIVE_ALIGN_BYTES, ARCHIVE_MAGIC, unpack_archive};
 use ring::digest::{Context, SHA256};
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{Read, Seek};
 use std::path::Path;
 use std::sync::Arc;
 
 /// More than any cluster makes in years, and far from overflowing.
 pub const BUMP_MAX: u64 = 1 << 50;
 const DIGEST_BYTES: u64 = 32;
+
+/// The gRPC metadata with which a client of `Maintenance.Snapshot` chooses a [`Format`].
+pub const FORMAT_METADATA: &str = "quorate-snapshot-format";
+
+/// The format of a snapshot file. Quorate restores the same data from either.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// Quorate's own format, which is the fastest to save and to restore.
+    #[default]
+    Quorate,
+    /// etcd's format, which `etcdutl` restores too.
+    Etcd,
+}
+
+impl Format {
+    /// Returns its name in flags and in gRPC metadata.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Quorate => "quorate",
+            Self::Etcd => "etcd",
+        }
+    }
+
+    /// Returns the format of a snapshot file that starts with these bytes.
+    pub const fn of_start(start: [u8; 8]) -> Self {
+        match start {
+            ARCHIVE_MAGIC => Self::Quorate,
+            _ => Self::Etcd,
+        }
+    }
+
+    /// Returns the format that has this name.
+    pub fn of_name(name: &str) -> Option<Self> {
+        let mut all = [Self::Quorate, Self::Etcd].into_iter();
+        all.find(|format| format.name() == name)
+    }
+}
 
 /// What a snapshot holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +160,9 @@ impl Snapshot {
         staging.finish(&source, |revision| handover(None, revision, bump))
     }
 
-    fn unpack(mut self, to: &Destination) -> Result<(), Error> {
+    /// Converts it into a revision log, for the `quorate` binary.
+    #[doc(hidden)]
+    pub fn unpack(mut self, to: &Destination) -> Result<(), Error> {
         let mut magic = [0; ARCHIVE_MAGIC.len()];
         self.file.read_exact(&mut magic).or(Err(Error::Unknown))?;
         if magic == ARCHIVE_MAGIC {
@@ -138,12 +187,14 @@ pub(crate) fn import(path: &str, to: &Destination) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
-fn summarize(restored: &Destination) -> Result<(Store, Summary), Error> {
+/// Opens a restored revision log, for the `quorate` binary.
+#[doc(hidden)]
+pub fn summarize(restored: &Destination) -> Result<(Store, Summary), Error> {
     let (store, _) = Store::open(Arc::clone(&restored.disk), restored.dir, restored.options)?;
     let reader = store.reader();
     let summary = Summary {
         revision: reader.revision().0,
-        hash: reader.hash_kv(Revision(0)).map_err(io::Error::other)?.hash,
+        hash: reader.hash_kv(Revision(0))?.hash,
         keys: reader.keys_total(),
         leases: reader.leases().len(),
         users: reader.auth().user_names().len(),

@@ -11,7 +11,7 @@ use quorate_base::env::{Disk, Rng};
 use quorate_member::{
     HISTORY_DIR, Handover, LifecycleError, WAL_DIR, adopt_history, from_static_list,
 };
-use quorate_storage::DataDir;
+use quorate_storage::{DataDir, guard};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -256,6 +256,7 @@ impl Staging {
             .map_err(LifecycleError::from)?;
         how.bump = how.bump.min(BUMP_MAX);
         adopt_history(&self.to.disk, &mut self.dir, store, &new, &how)?;
+        guard::create(&*self.to.disk)?;
         let (made, target) = (self.scratch.path(), &self.scratch.target);
         self.wal.map(|wal| wal.finish(&made)).transpose()?;
         let moved = self.scratch.move_up();

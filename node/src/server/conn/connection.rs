@@ -7,6 +7,7 @@
 //!
 //! Must not know: what a request means.
 
+use super::authority::Authorities;
 use super::bdp::LazyPongs;
 use super::client_io::ClientIo;
 use super::connection_limit::Permit;
@@ -22,7 +23,7 @@ use crate::server::http::reply::Payload;
 use crate::server::http::routes;
 use crate::server::http::routes::BodyError;
 use crate::service::budget::{Held, SMALL_BYTES, Share, Transfer};
-use crate::service::{Client, Status};
+use crate::service::{Client, Open, Status};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -34,7 +35,6 @@ use http_body_util::{Either, Full, StreamBody};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use prometheus::IntGauge;
 use quorate_kv::Caller;
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -153,7 +153,7 @@ impl Connection {
             self.client_of(&metadata).await.into_owned(),
         );
         Streamed { context, client }
-            .open(rpc, grpc::terms(&metadata, 0), requests)
+            .open(rpc, &metadata, requests)
             .await
     }
 
@@ -196,7 +196,7 @@ where
                     }
                 }
                 Protocol::Http2 => {
-                    let io = LazyPongs::new(io.postponing_flushes());
+                    let io = LazyPongs::new(Authorities::new(io.postponing_flushes()));
                     http2(&connection, io, &permit).await;
                 }
             }
@@ -214,22 +214,6 @@ where
             () = served => {}
             () = dismissed => {}
         }
-    }
-}
-
-/// Counts a connection for as long as its task lives, however that ends.
-pub struct Open(IntGauge);
-
-impl Open {
-    pub fn new(gauge: IntGauge) -> Self {
-        gauge.inc();
-        Self(gauge)
-    }
-}
-
-impl Drop for Open {
-    fn drop(&mut self) {
-        self.0.dec();
     }
 }
 

@@ -3,7 +3,8 @@
 //! `connection` detects the HTTP version and passes each request to `grpc` or `http`.
 
 pub mod admin_port;
-pub mod bdp;
+pub mod authority;
+mod bdp;
 mod blocks;
 pub mod client_io;
 pub mod connection;

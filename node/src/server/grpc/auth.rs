@@ -159,7 +159,7 @@ fn from_wire(permission: authpb::Permission) -> Result<Permission, Status> {
     })
 }
 
-fn to_wire(permission: &Permission) -> authpb::Permission {
+pub fn to_wire(permission: &Permission) -> authpb::Permission {
     let kind = match (permission.reads, permission.writes) {
         (_, false) => Type::Read,
         (false, true) => Type::Write,

@@ -40,8 +40,7 @@ pub async fn answer(
     let header = |revision| Some(convert::header(&service.member(), revision));
     match rpc {
         Rpc::Range => {
-            let request = convert::range(decode(message)?);
-            let answer = call.range(request, |result, member| {
+            let answer = call.range(convert::range(decode(message)?), |result, member| {
                 let header = convert::header(member, result.revision);
                 encode(&convert::range_result(result, Some(header)))
             });
@@ -62,8 +61,7 @@ pub async fn answer(
             encode(&convert::txn_result(result, header(revision)))
         }
         Rpc::Compact => {
-            let compacted = Box::pin(call.compact(compaction(&decode(message)?)));
-            let header = header(compacted.await?);
+            let header = header(Box::pin(call.compact(compaction(&decode(message)?))).await?);
             encode(&pb::CompactionResponse { header })
         }
         Rpc::MemberAdd
@@ -85,7 +83,9 @@ pub async fn answer(
         | Rpc::HashKv
         | Rpc::MoveLeader
         | Rpc::Downgrade => Box::pin(maintenance(service, call, rpc, message)).await,
-        Rpc::RevisionAt | Rpc::Changes => Box::pin(provenance(service, call, rpc, message)).await,
+        Rpc::RevisionAt | Rpc::Changes | Rpc::RaiseRevision => {
+            Box::pin(provenance(service, call, rpc, message)).await
+        }
         Rpc::Versions => Box::pin(upgrade::versions(call, message)).await,
         Rpc::RaiseFeatureLevel => Box::pin(upgrade::raise_feature_level(call, message)).await,
         Rpc::BackupStatus | Rpc::BackupWait | Rpc::BackupKeep => {
@@ -279,6 +279,11 @@ async fn provenance(
             let unix_ms = moment.unix_ms(service.unix_ms());
             let revision = call.revision_at(unix_ms).await?.0;
             encode(&history::RevisionAtResponse { revision, unix_ms })
+        }
+        Rpc::RaiseRevision => {
+            let request: history::RaiseRevisionRequest = decode(message)?;
+            let revision = call.raise_revision(Revision(request.above)).await?.0;
+            encode(&history::RaiseRevisionResponse { revision })
         }
         Rpc::Changes => {
             let request: history::ChangesRequest = decode(message)?;

@@ -47,6 +47,7 @@ pub enum Rpc {
     Resign,
     RevisionAt,
     Changes,
+    RaiseRevision,
     Versions,
     RaiseFeatureLevel,
     BackupStatus,
@@ -194,6 +195,7 @@ const METHODS: &[Row] = rows! {
     "quorate.history.v1.History" {
         RevisionAt: Unary RevisionAt "/history/revision";
         Changes: Unary Changes "/history/changes";
+        RaiseRevision: Unary RaiseRevision "/history/raise";
     }
     "quorate.inspect.v1.Inspect" {
         Children: Unary Inspect(Children) "/inspect/children";

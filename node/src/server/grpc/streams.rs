@@ -15,9 +15,11 @@ use crate::server::context::Context;
 use crate::server::http::reply::{unless, when_woken};
 use crate::server::pieces::Answer;
 use crate::service::{Call, Client, Code, Pages, Status, Terms};
+use crate::snapshot::{FORMAT_METADATA, Format};
 use bytes::Bytes;
 use futures_util::future::{self, FutureExt};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use http::HeaderMap;
 use quorate_api::limits::ETCD_STORAGE_VERSION;
 use quorate_api::{etcdserverpb as pb, v3electionpb};
 use quorate_kv::{LeaseId, Revision};
@@ -49,10 +51,10 @@ impl Streamed {
     pub async fn open(
         self,
         rpc: Rpc,
-        terms: Terms,
+        metadata: &HeaderMap,
         mut requests: Requests,
     ) -> Result<Answers, Status> {
-        let this = Arc::new(self);
+        let (this, terms) = (Arc::new(self), super::terms(metadata, 0));
         // Most streams would never end, and keep the node from stopping.
         let stopped = this.context.dismissal();
         let whole = |frames: Frames| frames.map_ok(Answer::from).boxed();
@@ -65,10 +67,12 @@ impl Streamed {
         this.client.call(terms).await_start().await?;
         if rpc == Rpc::Snapshot {
             // A learner serves it, and it is needed most when there is no leader.
-            return Ok(unless(
-                whole(this.snapshot(only(&mut requests).await?).await?),
-                stopped,
-            ));
+            let _: pb::SnapshotRequest = only(&mut requests).await?;
+            let named = metadata
+                .get(FORMAT_METADATA)
+                .and_then(|it| it.to_str().ok());
+            let frames = this.snapshot(named.and_then(Format::of_name)).await?;
+            return Ok(unless(whole(frames), stopped));
         }
         let leader_lost = this.client.call(terms).open_stream()?;
         let answers = match rpc {
@@ -168,8 +172,8 @@ impl Streamed {
         Ok(answers.boxed())
     }
 
-    async fn snapshot(self: Arc<Self>, _: pb::SnapshotRequest) -> Result<Frames, Status> {
-        let download = self.call().snapshot().await?;
+    async fn snapshot(self: Arc<Self>, format: Option<Format>) -> Result<Frames, Status> {
+        let download = self.call().snapshot_as(format).await?;
         let pieces = stream::try_unfold((self, download), |(this, download)| async {
             let Some((mut piece, rest)) = download.next(&this.client).await? else {
                 return Ok::<_, Status>(None);

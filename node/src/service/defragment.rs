@@ -1,0 +1,56 @@
+//! etcd's `Maintenance.Defragment`, which waits until compacted data has left this member's disk.
+//!
+//! The member keeps serving meanwhile. Tools rely on the smaller size once the call has returned.
+
+use super::call::Call;
+use super::errors::{Code, Status};
+use super::kv::propose;
+use super::metrics::Open;
+use super::permissions::Request;
+use quorate_kv::Op;
+use quorate_storage::revision_log::Pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The call fails if the member has not become smaller for this long.
+const STALL_MS: u64 = 60_000;
+
+impl Call<'_> {
+    /// Reclaims the space of everything that was compacted before this call.
+    pub async fn defragment(self) -> Result<(), Status> {
+        let _room = self.enter(Request::Maintenance).await?;
+        let service = &self.client.service;
+        let (metrics, began_ns) = (&service.metrics.server, service.clock.monotonic_ns());
+        let _inflight = Open::new(metrics.defrag_inflight.clone());
+        let reader = match service.member().leader {
+            0 => service.reader()?,
+            _ => self.client.fresh_reader(Request::Maintenance).await?,
+        };
+        let (log, compacted) = (reader.log(), reader.compact_revision());
+        let work = Arc::new(log.defragment());
+        let (mut total, mut progress_ms) = (0, service.now_ms());
+        // A snapshot from the leader replaces the files, and leaves nothing to wait for.
+        while service.reader()?.log().is_same(&log) {
+            let (pruned, work) = (reader.pruned_revision(), Arc::clone(&work));
+            let pending = move || Ok(work.pending(pruned.0.max(0).cast_unsigned()));
+            match self.client.offload(pending).await? {
+                _ if pruned < compacted => {}
+                None => break,
+                Some(Pending::Mark) => _ = propose(self.client, Op::Noop).await?,
+                Some(Pending::Rewrite) => {}
+            }
+            if std::mem::replace(&mut total, log.sizes().total) > total {
+                progress_ms = service.now_ms();
+            } else if service.now_ms() > progress_ms + STALL_MS {
+                let why = "quorate: no space was reclaimed for a minute. Check that the volume has \
+                           free space, and that no snapshot is being downloaded";
+                return Err(Status::new(Code::FailedPrecondition, why));
+            }
+            service.clock.timer(POLL_INTERVAL).await;
+        }
+        let took_s = service.clock.seconds_since(began_ns);
+        metrics.defrag_duration.observe(took_s);
+        Ok(())
+    }
+}
