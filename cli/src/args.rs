@@ -149,7 +149,7 @@ pub enum Command {
     Hashkv(commands::maintenance::HashkvArgs),
     /// List and disarm alarms.
     Alarm(commands::maintenance::AlarmArgs),
-    /// Defragment etcd members (Quorate members do not need it).
+    /// Free the disk space of compacted data now.
     Defrag(commands::maintenance::DefragArgs),
     /// Inspect and verify continuous backups.
     Backup(commands::backup::BackupArgs),

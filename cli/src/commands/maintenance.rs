@@ -40,8 +40,8 @@ enum AlarmCommand {
 Example:
   quorate defrag --cluster
 
-This command exists for etcd members and for scripts that were written for etcd. A Quorate member \
-frees disk space continuously, so it responds immediately.")]
+A Quorate member frees the space of compacted data in the background. This command makes it do \
+that now, and waits. The member keeps serving. For a large store, raise --timeout.")]
 pub struct DefragArgs {
     /// Defragment all members of the cluster, not only those in --endpoints.
     #[arg(long)]

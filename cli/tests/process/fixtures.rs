@@ -174,12 +174,27 @@ fn the_current_format_has_a_fixture() {
 fn snapshot_files_of_every_format_restore_in_full() {
     // The first release could not save a snapshot.
     for (name, _) in &fixtures::ALL[1..] {
-        snapshot_restores_in_full(name);
+        let fixture = Fixture::unpack(name, &["snapshot.db", "expected.json"]);
+        restores_in_full(&fixture, "snapshot.db");
     }
 }
 
-fn snapshot_restores_in_full(name: &str) {
-    let fixture = Fixture::unpack(name, &["snapshot.db", "expected.json"]);
+#[test]
+fn a_data_directory_is_exported_for_etcd_and_restored_in_full() {
+    let fixture = Fixture::unpack("release-0.1.1", &["m0", "expected.json"]);
+    fixture.json(1, "snapshot export --format=etcd etcd.db --from=m0");
+    restores_in_full(&fixture, "etcd.db");
+}
+
+/// The file is `quorate snapshot export` of the snapshot in the fixture of format 5.
+#[test]
+fn an_etcd_snapshot_with_our_bucket_of_format_1_restores_in_full() {
+    let fixture = Fixture::unpack("format-5", &["expected.json"]);
+    fixtures::unpack("etcd-snapshot-1", &[], fixture.dir.path()).unwrap();
+    restores_in_full(&fixture, "etcd.db");
+}
+
+fn restores_in_full(fixture: &Fixture, file: &str) {
     let port = free_ports();
     let (client, peer) = (
         format!("http://127.0.0.1:{port}"),
@@ -192,7 +207,7 @@ fn snapshot_restores_in_full(name: &str) {
     );
     fixture.json(
         port,
-        &format!("snapshot restore snapshot.db --bump-revision=0 {identity}"),
+        &format!("snapshot restore {file} --bump-revision=0 {identity}"),
     );
     let flags = format!(
         "{identity} --listen-client-urls={client} --advertise-client-urls={client} \

@@ -8,6 +8,7 @@ mod browsing;
 mod coordination;
 mod directories;
 mod etcdctl;
+mod export;
 mod feature_level;
 mod fixtures;
 mod flags;

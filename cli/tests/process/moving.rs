@@ -133,6 +133,12 @@ fn a_migration_is_stopped_and_repeated_and_destroys_no_strangers_key() {
     let all = "quorate get '' --prefix; quorate lease list";
     assert_eq!(run(&new, all), run(&old, all));
     assert!(refused().contains("the target is in use"));
+    let resumed = run(
+        &new,
+        "! quorate watch b --rev 8 2>&1; quorate get b -o json",
+    );
+    assert!(resumed.contains("compacted"), "{resumed}");
+    assert!(resumed.contains(r#""mod_revision":10000000"#), "{resumed}");
 }
 
 #[test]

@@ -8,9 +8,12 @@ use quorate_api::client as api;
 use quorate_api::etcdserverpb as pb;
 use quorate_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_api::etcdserverpb::request_op::Request;
+use quorate_api::history::v1::RaiseRevisionRequest;
+use quorate_backup::restore::BUMP_DEFAULT;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tonic::codegen::Bytes;
+use tonic::{Code, Response};
 
 use super::store::{ALL, MARKER, Store};
 use crate::failure::Failure;
@@ -120,6 +123,54 @@ impl Replica {
             return Ok(());
         }
         self.write(self.marker()).await
+    }
+
+    /// Raises the target's revision far above the source's, unless it is above it. A client's cached
+    /// revision then matches no copied key. Returns why the target cannot do that.
+    pub async fn overtake(&mut self) -> Result<Option<String>, Failure> {
+        // A watcher resumes at the revision after the source's, which must be compacted.
+        if self.written > self.source_revision + 1 {
+            return Ok(None);
+        }
+        let above = self.source_revision + BUMP_DEFAULT.cast_signed();
+        let raise = async |channel| {
+            let mut history = api::history(channel);
+            let why = match history.raise_revision(RaiseRevisionRequest { above }).await {
+                Ok(_) => None,
+                Err(status) => Some(match status.code() {
+                    Code::Unimplemented => "it runs etcd or an earlier version of Quorate",
+                    Code::FailedPrecondition => "its feature level is below 4",
+                    Code::PermissionDenied => "raising it needs the root role",
+                    _ => return Err(status),
+                }),
+            };
+            Ok(Response::new(why.map(str::to_owned)))
+        };
+        let why = self.target.call(raise).await?;
+        self.write(self.marker()).await?;
+        Ok(why.filter(|_| self.written <= self.source_revision + 1))
+    }
+
+    /// Makes every watcher that resumes at a revision of the source list again, or returns why the
+    /// target cannot do that.
+    pub async fn compact(&mut self) -> Result<Option<String>, Failure> {
+        if let Some(why) = self.overtake().await? {
+            return Ok(Some(why));
+        }
+        let (revision, physical) = (self.written, false);
+        let compact = async |channel| {
+            let request = pb::CompactionRequest { revision, physical };
+            match api::kv(channel).compact(request).await {
+                Ok(_) => Ok(Response::new(None)),
+                // An earlier attempt has compacted it.
+                Err(status) if status.code() == Code::OutOfRange => Ok(Response::new(None)),
+                Err(status) if status.code() == Code::PermissionDenied => Ok(Response::new(Some(
+                    "compacting it needs the root role".to_owned(),
+                ))),
+                Err(status) => Err(status),
+            }
+        };
+        self.target.call(compact).await
     }
 
     /// From now on no migration touches the target.

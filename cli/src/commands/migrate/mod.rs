@@ -42,8 +42,8 @@ Examples:
 The source is never modified. The target (--endpoints) must be empty at the start, and no other \
 client may write to it before --finish. You can interrupt and repeat either command at any time.
 
-Keys, values and leases are copied. Revisions are not preserved, so restart clients instead of \
-redirecting them. To preserve revisions, history and users, restore an etcd snapshot instead. See \
+Keys, values and leases are copied. They get new revisions above those of the source, and \
+--finish compacts the target, so that watchers list again. To preserve revisions, history and users, restore an etcd snapshot instead. See \
 `quorate snapshot --help`.")]
 pub struct MigrateArgs {
     /// Comma-separated endpoints of the source cluster.
@@ -97,6 +97,7 @@ pub async fn run(args: MigrateArgs, common: &Common) -> Result<(), Failure> {
         let target = Store::connect("the target", Client::new(common)?).await?;
         let mut copy = Replica::claim(target, &mut source).await?;
         let revision = copy.source_revision;
+        copy.overtake().await?;
         let (keys, leases) = mirror(&mut source, &mut copy).await?;
         report(&printer, "copied", revision, &format!("{keys} keys"))?;
         if args.finish {
@@ -256,7 +257,18 @@ async fn finish(
     }
     let revision = copy.source_revision;
     match source.revision().await? {
-        now if now == revision => copy.release().await,
+        now if now == revision => {
+            if let Some(why) = copy.compact().await? {
+                eprintln!(
+                    "Warning: the target cannot continue the source's revisions, because {why}. A \
+                     client that resumes a watch will miss changes without an error. Restart every \
+                     program that has seen a revision, including Kubernetes controllers and \
+                     kubelets. To keep the revisions, restore a snapshot instead. `quorate \
+                     snapshot export --format etcd` writes one for etcd."
+                );
+            }
+            copy.release().await
+        }
         now => Err(Failure::refused(format!(
             "the source advanced from revision {revision} to {now} during the copy, so the \
              migration is not finished.\n\

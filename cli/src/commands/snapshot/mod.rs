@@ -1,32 +1,22 @@
-//! `quorate snapshot`: saves a snapshot, inspects it, or restores a data directory from a
-//! snapshot or a backup archive.
+//! `quorate snapshot`: saves, exports or inspects a snapshot, or restores a data directory.
+
+mod export;
+mod part;
+mod source;
 
 use clap::builder::BoolishValueParser;
-use clap::{ArgAction, Args, Subcommand};
-use quorate_api::client as api;
-use quorate_api::etcdserverpb::SnapshotRequest;
+use clap::{Args, Subcommand};
 use quorate_backup::restore::{self, BUMP_DEFAULT, Restored};
-use quorate_backup::{Opener, Scratch};
-use quorate_node::snapshot::{BUMP_MAX, Snapshot, Staging, Summary};
+use quorate_node::snapshot::{BUMP_MAX, Staging, Summary, is_data_directory, summarize};
 use quorate_node::{NodeConfig, flags};
-use ring::digest::{Context, SHA256};
 use serde_json::json;
-use std::error::Error;
-use std::fs::File;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use crate::archive::{self, AccessArgs};
-use crate::client::{Client, needing_root};
 use crate::failure::Failure;
-use crate::interrupt::{self, Stoppable};
 use crate::options::{Common, Format};
-use crate::output::{Printer, size};
-use crate::past::When;
-use crate::{progress, standby};
-
-/// A sync of gigabytes would hold up that of a member on the same disk.
-const UNSYNCED_BYTES_MAX: usize = 2 << 20;
+use crate::output::Printer;
+use crate::{archive, interrupt, progress, standby};
+use source::{Found, Point, Source, failed};
 
 /// Options of `snapshot`.
 #[derive(Args, Debug)]
@@ -34,6 +24,7 @@ const UNSYNCED_BYTES_MAX: usize = 2 << 20;
 Examples:
   quorate snapshot save backup.db
   quorate snapshot status backup.db
+  quorate snapshot export --format etcd etcd.db
   quorate snapshot restore backup.db --data-dir new
   quorate snapshot restore /mnt/backups/demo --at 15m --data-dir new
   quorate node --data-dir new
@@ -55,6 +46,17 @@ enum SnapshotCommand {
         /// The file to write. An existing file is replaced.
         file: PathBuf,
     },
+    /// Write a snapshot that etcd can restore, from a cluster or from stored data.
+    #[command(after_help = "\
+Examples:
+  quorate snapshot export etcd.db                                   from the running cluster
+  quorate snapshot export etcd.db --from backup.db                  from a snapshot file
+  quorate snapshot export etcd.db --from /mnt/backups/demo --at 15m from an archive
+  quorate snapshot export etcd.db --from /var/lib/etcd              from a stopped member
+
+The file has the history, revisions, leases, users and roles. Restore it with `etcdutl snapshot \
+restore`.")]
+    Export(Box<export::ExportArgs>),
     /// Show the revision, hash and key count of a snapshot.
     #[command(
         after_help = "The snapshot is temporarily restored in $TMPDIR, which needs enough free \
@@ -68,28 +70,6 @@ enum SnapshotCommand {
             before --bump-revision is applied."
     )]
     Restore(Box<RestoreArgs>),
-}
-
-#[derive(Args, Debug)]
-struct Source {
-    /// A Quorate or etcd snapshot, as a path or a URL. `restore` also accepts a backup archive.
-    file: PathBuf,
-    /// Accept a file without a checksum, such as member/snap/db of a stopped etcd member.
-    #[arg(
-        long,
-        num_args = 0..=1,
-        require_equals = true,
-        default_value_t = false,
-        default_missing_value = "true",
-        action = ArgAction::Set,
-        value_parser = BoolishValueParser::new(),
-        value_name = "BOOL",
-        hide_default_value = true,
-        hide_possible_values = true
-    )]
-    skip_hash_check: bool,
-    #[command(flatten)]
-    access: AccessArgs,
 }
 
 #[derive(Args, Debug)]
@@ -136,12 +116,8 @@ struct RestoreArgs {
     /// etcdutl's tuning of bbolt, which is accepted with a warning.
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
-    /// The revision, age (15m, 2d) or time to restore from an archive [default: its end].
-    #[arg(long, value_name = "WHEN")]
-    at: Option<When>,
-    /// The start of a timeline's name, if several timelines of the archive have that point.
-    #[arg(long, value_name = "NAME")]
-    timeline: Option<String>,
+    #[command(flatten)]
+    point: Point,
     /// Keep restoring new changes as a standby, until Enter or SIGUSR1 promotes it. The same
     /// command resumes a standby that was stopped.
     #[arg(long, conflicts_with = "at")]
@@ -150,37 +126,27 @@ struct RestoreArgs {
     source: Source,
 }
 
-/// What a source turns out to be.
-enum Found {
-    /// A snapshot file, with the directory that it was downloaded to, if any.
-    File(PathBuf, Option<Box<Scratch>>),
-    Archive(Opener),
-}
-
 pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     let printer = Printer::new(common, Format::Table);
     let mut file_bytes = None;
     let summary = match args.command {
-        SnapshotCommand::Save { file } => {
-            let replaces = file.exists();
-            let bytes = save(&Client::new(common)?, &file)
-                .await
-                .map_err(|error| needing_root(failed(&file, &*error)))?;
-            if replaces {
-                eprintln!(
-                    "quorate snapshot: replaced the existing file {}.",
-                    file.display()
-                );
-            }
-            let row = vec![file.display().to_string(), size(bytes.cast_signed())];
-            let json = json!({"file": row[0], "bytes": bytes});
-            return printer.records(&["SAVED", "SIZE"], vec![row], &json);
+        SnapshotCommand::Save { file } => return export::save(&file, common).await,
+        SnapshotCommand::Export(args) => {
+            let exported = export::export(*args, common).await;
+            interrupt::yield_to_exit();
+            return exported;
         }
         SnapshotCommand::Status(source) => match source.find().await? {
             Found::File(file, _scratch) => source.read(&file, "Reading", |it| {
                 file_bytes = file.metadata().ok().map(|it| it.len());
                 it.summary().map_err(|error| failed(&source.file, &error))
             })?,
+            Found::Directory => {
+                let scratch = archive::scratch()?;
+                drop(source.salvage(scratch.destination().clone()).await?);
+                let summary = summarize(scratch.destination());
+                summary.map_err(|error| failed(&source.file, &error))?.1
+            }
             Found::Archive(_) => {
                 return Err(Failure::usage(format!(
                     "{} is not a snapshot file. For a backup archive, use `quorate backup list` or \
@@ -213,99 +179,36 @@ pub async fn run(args: SnapshotArgs, common: &Common) -> Result<(), Failure> {
     printer.records(&heading, vec![row.into()], &json)
 }
 
-fn failed(file: &Path, error: &dyn Error) -> Failure {
-    Failure::refused(format!("{}: {error}", file.display()))
-}
-
-impl Source {
-    async fn find(&self) -> Result<Found, Failure> {
-        let url = self.file.to_string_lossy();
-        let is_url = url.contains("://") && !self.file.exists();
-        if !is_url && !self.file.is_dir() {
-            return Ok(Found::File(self.file.clone(), None));
-        }
-        let opener = self.access.opener(&url)?;
-        archive::work("Downloading", move |observer| {
-            let archive = opener()?;
-            // The credentials may cover only the archive's path, or only the file.
-            let bytes = match archive.has_objects() {
-                Ok(true) => None,
-                Ok(false) => archive.file_bytes()?,
-                Err(error) => Some(archive.file_bytes().ok().flatten().ok_or(error)?),
-            };
-            let Some(bytes) = bytes else {
-                return Ok(Found::Archive(opener));
-            };
-            let (scratch, name) = (archive::scratch()?, "snapshot.db");
-            restore::download(
-                &archive,
-                bytes,
-                (&*scratch.destination().disk, name),
-                observer,
-            )?;
-            Ok(Found::File(
-                scratch.path().join(name),
-                Some(Box::new(scratch)),
-            ))
-        })
-        .await
-    }
-
-    fn read(
-        &self,
-        file: &Path,
-        action: &str,
-        work: impl FnOnce(Snapshot) -> Result<Summary, Failure>,
-    ) -> Result<Summary, Failure> {
-        if self.skip_hash_check {
-            eprintln!(
-                "quorate snapshot: etcd's write-ahead log is not read. If etcd did not shut down \
-                 cleanly, its latest writes are missing."
-            );
-        }
-        let _spinner = progress::spinner(&format!("{action} the snapshot"));
-        let snapshot = Snapshot::open(file, !self.skip_hash_check);
-        work(snapshot.map_err(|error| failed(&self.file, &error))?)
-    }
-
-    /// Creates the temporary directories of a restore, which an interrupt deletes too.
-    fn stage(&self, member: &NodeConfig, is_standby: bool) -> Result<Staging, Failure> {
-        // A signal must not end the process before the directories are registered.
-        let stoppable = Stoppable::begin()?;
-        let staging =
-            Staging::new(member, is_standby).map_err(|error| failed(&self.file, &error))?;
-        staging
-            .temporary_dirs()
-            .iter()
-            .for_each(|it| interrupt::remove_on_exit(it));
-        drop(stoppable);
-        archive::check_interrupt()?;
-        Ok(staging)
-    }
-}
-
 impl RestoreArgs {
     async fn restore(self) -> Result<Summary, Failure> {
         let (member, source) = (self.member()?, &self.source);
         // A standby resumes even if its archive is gone, so that is not looked for.
+        if self.follow && is_data_directory(&source.file) {
+            return Err(source::needs_archive());
+        }
         if self.follow && !source.file.is_file() && !source.skip_hash_check {
             let location = source
                 .access
                 .location(&source.file.to_string_lossy(), true)?;
             let staging = source.stage(&member, true)?;
             let to = staging.destination().clone();
-            let restored = standby::follow(location, self.timeline.clone(), to).await?;
+            let restored = standby::follow(location, self.point.timeline.clone(), to).await?;
             return self.finish(staging, &restored);
         }
-        let opener = match source.find().await? {
-            Found::File(file, _scratch)
-                if self.at.is_some() || self.timeline.is_some() || self.follow =>
-            {
-                file.metadata().map_err(|error| failed(&file, &error))?;
-                return Err(Failure::usage(
-                    "--at, --timeline and --follow need a backup archive. A snapshot file has only \
-                     one state.",
-                ));
+        let found = source.find().await?;
+        if !matches!(found, Found::Archive(_)) {
+            self.point.reject()?;
+        }
+        let opener = match found {
+            Found::File(..) if self.follow => return Err(source::needs_archive()),
+            Found::Directory => {
+                let staging = source.stage(&member, false)?;
+                let store = source.salvage(staging.destination().clone()).await?;
+                let position = format!("{} {}", store.applied(), store.digest());
+                drop(store);
+                let how = |revision| restore::handover(None, revision, self.bump_revision);
+                let restored = staging.finish(&position, how);
+                return restored.map_err(|error| failed(&source.file, &error));
             }
             Found::File(file, _scratch) => {
                 return source.read(&file, "Restoring", |it| {
@@ -322,7 +225,7 @@ impl RestoreArgs {
         };
         let staging = source.stage(&member, false)?;
         let to = staging.destination().clone();
-        let wanted = archive::selector(self.at, self.timeline.clone());
+        let wanted = self.point.selector();
         let job = move |observer: restore::Observer<'_>| {
             restore::restore(&opener()?, &wanted, &to, observer)
         };
@@ -368,48 +271,4 @@ impl RestoreArgs {
             ..member
         })
     }
-}
-
-/// Returns the size of the file.
-async fn save(client: &Client, file: &Path) -> Result<u64, Box<dyn Error>> {
-    let file = std::path::absolute(file)?;
-    let is_replaceable = file.metadata().map_or(true, |it| it.is_file());
-    let dir = file
-        .parent()
-        .filter(|_| is_replaceable)
-        .ok_or("not a regular file. Specify a file path.")?;
-    let mut part = tempfile::NamedTempFile::with_prefix_in("saving-", dir)?;
-    let open = async |channel| api::maintenance(channel).snapshot(SnapshotRequest {}).await;
-    let (mut stream, _channel) = client.open("not saved", open).await?;
-    let broken = |status| client.refusal("not saved", &status);
-    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
-    // The last piece is the digest of the others. Checked as they come: reading gigabytes once
-    // more would take a core from a member on the same host.
-    let (mut digest, mut last, mut unsynced_bytes) = (Context::new(&SHA256), Vec::new().into(), 0);
-    let mut bar = None;
-    loop {
-        let piece = tokio::select! {
-            piece = stream.message() => piece.map_err(broken)?,
-            _ = &mut interrupt => return Err("not saved: interrupted".into()),
-        };
-        let Some(piece) = piece else { break };
-        part.write_all(&piece.blob)?;
-        let bytes = piece.blob.len() as u64;
-        let total = bytes.saturating_add(piece.remaining_bytes);
-        bar.get_or_insert_with(|| progress::bytes("Saving", total))
-            .inc(bytes);
-        unsynced_bytes += piece.blob.len();
-        digest.update(&std::mem::replace(&mut last, piece.blob));
-        if unsynced_bytes >= UNSYNCED_BYTES_MAX {
-            part.as_file().sync_data()?;
-            unsynced_bytes = 0;
-        }
-    }
-    if last != digest.finish().as_ref() {
-        return Err("not saved: the received data does not match its checksum. Try again.".into());
-    }
-    part.as_file().sync_all()?;
-    let saved = part.persist(&file)?;
-    File::open(dir)?.sync_all()?;
-    Ok(saved.metadata()?.len())
 }

@@ -1,0 +1,191 @@
+//! Exports for etcd, restores from data directories, and keeps etcd out of those.
+//! `cargo xtask compat round-trip` gives the same files to a real etcd.
+
+use super::harness::{Cluster, http, wait_for};
+use super::shell::run;
+use quorate_support::keyspaces::Admin;
+use serde_json::json;
+use std::fs;
+
+const STATUS: &str = "quorate snapshot status -o simple";
+
+#[test]
+fn every_source_exports_the_same_data() {
+    let archive = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", archive.path().display());
+    let mut cluster = Cluster::start_with(&format!("--backup-url={url}"));
+    run(
+        &cluster,
+        "quorate backup wait; quorate put a/1 x; quorate put a/2 y; quorate del a/ --prefix
+         quorate compact 4; quorate put b z --lease $(quorate lease grant 600); quorate backup wait
+         quorate snapshot save native; quorate snapshot export running",
+    );
+    let running = run(&cluster, "! quorate snapshot export no --from m0 2>&1");
+    assert!(running.contains("in use"), "{running}");
+    let itself = run(
+        &cluster,
+        "! quorate snapshot export native --from native 2>&1",
+    );
+    assert!(itself.contains("would replace its source"), "{itself}");
+    (0..3).for_each(|slot| cluster.kill(slot));
+    let expected = run(&cluster, &format!("{STATUS} native"));
+    assert_eq!(run(&cluster, &format!("{STATUS} running")), expected);
+    for source in ["native", "running", "m0", &url, "running --format quorate"] {
+        let line = format!("quorate snapshot export it --from {source} >/dev/null; {STATUS} it");
+        assert_eq!(run(&cluster, &line), expected, "{source}");
+    }
+    let earlier =
+        format!("quorate snapshot export it --from {url} --at 3 2>&1; {STATUS} it -o json");
+    let earlier = run(&cluster, &earlier);
+    assert!(earlier.contains("may have seen revision 5"), "{earlier}");
+    assert!(earlier.contains(r#""keys":2"#), "{earlier}");
+}
+
+#[test]
+fn a_file_that_etcd_has_changed_has_no_keyspaces_and_no_wider_access() {
+    let mut cluster = Cluster::start_with("--bcrypt-cost=4");
+    let admin = Admin::enable(cluster.endpoint(0)).unwrap();
+    admin.add_keyspace("shop", json!({})).unwrap();
+    let warning = run(
+        &cluster,
+        "quorate put a 1 --user shop:shop; quorate user grant-role shop root --user root:root
+         quorate snapshot export etcd.db --user root:root 2>&1",
+    );
+    assert!(warning.contains("etcd has no keyspaces"), "{warning}");
+
+    // bbolt's next transaction writes the first meta page with the number 2.
+    let path = cluster.dir.path().join("etcd.db");
+    let mut file = fs::read(&path).unwrap();
+    file[64] = 2;
+    let fnv = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    let sum = file[16..72].iter().fold(0xcbf2_9ce4_8422_2325, fnv);
+    file[72..80].copy_from_slice(&sum.to_le_bytes());
+    fs::write(&path, &file[..file.len() - 32]).unwrap();
+    for slot in 0..3 {
+        cluster.kill(slot);
+        let flags = cluster.identity(slot).join(" ");
+        let restore =
+            "quorate snapshot restore etcd.db --skip-hash-check --initial-cluster-token=a";
+        run(&cluster, &format!("rm -r m{slot}; {restore} {flags}"));
+        cluster.spawn(slot);
+    }
+    cluster.wait_ready(&[0, 1, 2]);
+    let read = |user| format!("quorate get keyspaces/shop/a --user {user}:{user} 2>&1");
+    assert_eq!(run(&cluster, &read("root")), "keyspaces/shop/a 1 ");
+    assert!(run(&cluster, &format!("! {}", read("shop"))).contains("permission denied"));
+}
+
+#[test]
+fn an_interrupted_export_leaves_no_file() {
+    let cluster = Cluster::start();
+    cluster.signal(0, "STOP");
+    let script = format!(
+        r#"mkdir to; "$0" snapshot export to/it --timeout 1m --endpoints {} &
+        until ls to | grep -q saving; do sleep .05; done; kill $!; ! wait $!; ls -A to"#,
+        cluster.endpoint(0)
+    );
+    assert_eq!(run(&cluster, &script), "");
+}
+
+#[test]
+fn a_directory_is_restored_with_its_log_or_up_to_its_last_revision() {
+    let mut cluster = Cluster::start();
+    let on_first = format!("--endpoints {}", cluster.endpoint(0));
+    run(
+        &cluster,
+        &format!("quorate put a 1; quorate snapshot save flushed {on_first}"),
+    );
+    (0..3).for_each(|slot| cluster.kill(slot));
+    run(&cluster, "cp -a m0/history early");
+    (0..3).for_each(|slot| cluster.spawn(slot));
+    cluster.wait_ready(&[0]);
+    run(
+        &cluster,
+        &format!("quorate put b 2 {on_first}; quorate snapshot save flushed {on_first}"),
+    );
+    (0..3).for_each(|slot| cluster.kill(slot));
+    let restore = "rm -rf new; quorate snapshot restore m0 --data-dir new 2>&1";
+
+    // A copy of a running member can have a newer watermark than segments.
+    let replayed = run(&cluster, &format!("cp early/*.rev m0/history; {restore}"));
+    assert!(replayed.contains("last revision in m0 is 3"), "{replayed}");
+    assert!(!replayed.contains("may be lost"), "{replayed}");
+
+    let before = run(&cluster, "rm -r m0/wal m0/identity*; cksum m0/history/*");
+    let salvaged = run(&cluster, restore);
+    assert!(salvaged.contains("last revision in m0 is 2"), "{salvaged}");
+    assert!(
+        salvaged.contains("write-ahead log is missing"),
+        "{salvaged}"
+    );
+    assert_eq!(
+        run(&cluster, "test -f new/member; cksum m0/history/*"),
+        before
+    );
+}
+
+#[test]
+fn a_member_stops_when_a_procedure_for_etcd_has_changed_its_directory() {
+    let mut cluster = Cluster::start();
+    run(&cluster, "test -f m0/member");
+    let mut rejects = |script: &str, remedy: &str| {
+        cluster.kill(0);
+        run(&cluster, script);
+        cluster.spawn(0);
+        assert_eq!(cluster.wait_exit(0), Some(4));
+        assert!(cluster.log(0).contains(remedy), "{}", cluster.log(0));
+    };
+    rejects("rm m0/member", "To wipe this member, delete everything");
+    rejects("mkdir -p m0/member/snap", "To serve etcd's data");
+    // An earlier version has created neither file.
+    run(&cluster, "rm -r m0/member*");
+    cluster.spawn(0);
+    cluster.wait_ready(&[0]);
+
+    let remove = format!(
+        "test -f m0/member; quorate member remove m0 --endpoints {}",
+        cluster.endpoint(0)
+    );
+    run(
+        &cluster,
+        &format!("until {remove} 2>said; do grep -q unhealthy said; sleep .2; done"),
+    );
+    assert_eq!(cluster.wait_exit(0), Some(0));
+    cluster.spawn(0);
+    assert_eq!(cluster.wait_exit(0), Some(4));
+    assert!(cluster.log(0).contains("To join as a new member"));
+}
+
+#[test]
+fn a_member_rejoins_at_a_new_address_and_receives_a_snapshot_there() {
+    let mut cluster = Cluster::start_with("--snapshot-catchup-entries=1");
+    cluster.kill(2);
+    let url = cluster.peer_url(3);
+    run(&cluster, "quorate put a 1; rm -r m2/history");
+    let flags = [
+        "listen-peer-urls=",
+        "initial-advertise-peer-urls=",
+        "initial-cluster=m2=",
+    ];
+    cluster.spawn_with(2, &flags.map(|flag| format!("--{flag}{url}")));
+    wait_for("the key", || {
+        http(cluster.port(2), "GET", "/key/a", "").is_ok_and(|(status, _)| status == 200)
+    });
+    wait_for("the advice", || cluster.log(0).contains("Store them with"));
+}
+
+#[test]
+fn defragmenting_waits_until_the_space_is_free() {
+    let cluster = Cluster::start();
+    let sizes = run(
+        &cluster,
+        "for i in 1 2 3 4; do head -c 1000000 /dev/zero | quorate put a -; done; quorate compact 5
+         quorate defrag; quorate status -o json",
+    );
+    let mut sizes = sizes.split(r#""db_size_bytes":"#).skip(1).peekable();
+    assert!(sizes.peek().is_some());
+    for size in sizes {
+        let digits = size.split(',').next().unwrap();
+        assert!(digits.parse::<u64>().unwrap() < 1_100_000, "{digits}");
+    }
+}
