@@ -2,6 +2,7 @@
 
 use super::control::control;
 use super::load::{ETCD, QUORATE, Stage, Trial, above};
+use super::stats::median;
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::Cluster;
 use quorate_support::shell;
@@ -11,6 +12,7 @@ use std::time::Instant;
 
 pub const ALL: &[Trial] = &[
     ("backup: save 2 GiB under writes", save),
+    ("backup: export 0.1 GB and 1 GB for etcd", export),
     ("backup: migrate a million keys under writes", migrate),
 ];
 
@@ -63,6 +65,44 @@ fn save(stage: &Stage) -> Result<Vec<String>> {
         busy.p99_ms,
         2.0 * quiet.p99_ms,
     )))
+}
+
+/// Returns the median seconds of a native snapshot and of an export, and the MiB that exports add
+/// to the member's memory. All keys are older than the compacted revision, so they must be sorted.
+fn export_figures(stage: &Stage, keys: u32) -> Result<[f64; 3]> {
+    let cluster = stage.start(QUORATE)?;
+    let fill = format!("--clients=8 --keys={keys} --value-bytes=1000 fill");
+    stage.load(&cluster, &fill)?;
+    let quorate = |line: &str| {
+        let line = format!("{line} --output=json --endpoints={}", cluster.endpoint(0));
+        shell::output(&program(stage), &Vec::from_iter(line.split(' ')))
+    };
+    let last: Value = serde_json::from_str(&quorate("put last x")?)?;
+    quorate(&format!("compact {}", last["header"]["revision"]))?;
+    std::fs::write(format!("/proc/{}/clear_refs", cluster.pid(0)), "5")?;
+    let (before, file) = (cluster.resident_bytes(0)?, stage.dir.join("snapshot"));
+    let mut seconds = [Vec::new(), Vec::new()];
+    for (at, verb) in ["save", "export"].into_iter().enumerate().cycle().take(6) {
+        seconds[at].push(timed(|| quorate(&format!("snapshot {verb} {}", file.display())))?.1);
+        std::fs::remove_file(&file)?;
+    }
+    let added = cluster.peak_resident_bytes(0)?.saturating_sub(before) >> 20;
+    Ok([median(&seconds[0]), median(&seconds[1]), added as f64])
+}
+
+fn export(stage: &Stage) -> Result<Vec<String>> {
+    let [_, small, _] = export_figures(stage, 100_000)?;
+    let [native, large, added] = export_figures(stage, 1_000_000)?;
+    println!(
+        "  0.1 GB takes {small:.2} s and 1 GB takes {large:.2} s, with {added} MiB of additional \
+         memory; a native snapshot of 1 GB takes {native:.2} s"
+    );
+    let misses = [
+        above("the ratio to a native snapshot", large / native, 2.0),
+        above("the ratio to a tenth", large / small, 12.0),
+        above("added MiB", added, 64.0),
+    ];
+    Ok(misses.into_iter().flatten().collect())
 }
 
 fn hash(stage: &Stage, cluster: &Cluster, revision: &str) -> Result<u64> {

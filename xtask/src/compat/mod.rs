@@ -15,6 +15,8 @@ mod moving;
 mod player;
 mod probes;
 mod rest;
+mod round_trip;
+mod runbooks;
 mod script;
 mod startup;
 mod storage;
@@ -115,6 +117,12 @@ fn compare(
     }
     if "moving".contains(filter) {
         commands += moving::run(etcdctl, [etcd, quorate], dir, BASE_PORT)?;
+    }
+    if "round-trip".contains(filter) {
+        commands += round_trip::run([etcd, quorate], dir, BASE_PORT)?;
+    }
+    if "runbooks".contains(filter) {
+        commands += runbooks::run(etcdctl, [etcd, quorate], dir, BASE_PORT)?;
     }
     if "auth-matrix".contains(filter) {
         commands += probes::auth([etcd, quorate], dir, BASE_PORT)?;

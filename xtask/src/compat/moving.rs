@@ -47,7 +47,22 @@ pub fn run(etcdctl: &Path, [etcd, quorate]: [&Server; 2], dir: &Path, port: u16)
     };
     moving.migrate(&quorate.program.to_string_lossy())?;
     moving.restore(&dir.join("snapshot").to_string_lossy())?;
-    Ok(moving.compared)
+    let compared = moving.compared;
+    drop(moving.old);
+    // etcd cannot raise its revision, so the way back must name the export.
+    let empty = Cluster::start(etcd, &dir.join("old"), port)?;
+    let mut back = Command::new(&quorate.program);
+    back.args(["migrate", "--finish", "--from-user=root:r"]);
+    back.args([
+        "--from",
+        &moving.new.endpoints(),
+        "--endpoints",
+        &empty.endpoints(),
+    ]);
+    let output = back.output()?;
+    let has_warned = String::from_utf8_lossy(&output.stderr).contains("snapshot export");
+    ensure!(output.status.success() && has_warned, "{output:?}");
+    Ok(compared)
 }
 
 impl Move<'_> {
@@ -75,6 +90,11 @@ impl Move<'_> {
         )?;
         self.compare(&VALUES[..1])?;
         shell::output(quorate, &[&migrate[..], &["--finish"]].concat())?;
+        let resumed = self.ask(&self.new, "get k/1 --rev 44");
+        ensure!(
+            resumed.is_err_and(|it| it.to_string().contains("compacted")),
+            "a watcher could resume after the source's revision"
+        );
         self.compare(&VALUES)
     }
 

@@ -1,5 +1,6 @@
 //! What administrators and accidents do. Each action ends with a production cluster that runs.
 
+use super::leaving;
 use super::model::{Drill, PATIENCE, State, pause};
 use anyhow::{Context, Result, ensure};
 use quorate_support::site::Site;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 type Action = fn(&mut Drill) -> Result<()>;
 
-pub const ACTIONS: [(&str, Action); 17] = [
+pub const ACTIONS: [(&str, Action); 19] = [
     ("add a user", Drill::add_user),
     ("kill", kill),
     ("bucket outage", outage),
@@ -30,6 +31,8 @@ pub const ACTIONS: [(&str, Action); 17] = [
     ("choose", choose),
     ("damage the archive", damage),
     ("copy the archive", copy_archive),
+    ("start etcd on the disk", leaving::swap_binary),
+    ("move to etcd and back", leaving::round_trip),
 ];
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -132,7 +135,7 @@ fn restore(drill: &mut Drill, options: &str) -> Result<Site> {
     Ok(site)
 }
 
-fn take_over(drill: &mut Drill, site: Site) -> Result<()> {
+pub fn take_over(drill: &mut Drill, site: Site) -> Result<()> {
     drill.production = site;
     drill.production.start_all("")
 }
@@ -353,9 +356,10 @@ fn damage(drill: &mut Drill) -> Result<()> {
             "`backup verify` succeeds, but a plain restore fails"
         );
     }
-    drill
-        .insist(&drill.production.endpoints(), "backup wait --new-base")
-        .map(drop)
+    drill.insist(&drill.production.endpoints(), "backup wait --new-base")?;
+    // As the manual advises. A listing would otherwise count on this object if the new base is lost.
+    drill.note(&format!("rm -f {object}"));
+    shell::output("rm", &["-f", object]).map(drop)
 }
 
 /// A copy gets new modification times, here in the reverse order.

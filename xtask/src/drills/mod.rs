@@ -6,6 +6,7 @@
 //! has the users of its time. A seed fixes the actions, but not the timing of the processes.
 
 mod actions;
+mod leaving;
 mod model;
 
 use crate::compat::Generator;

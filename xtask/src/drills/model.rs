@@ -174,6 +174,11 @@ impl Drill {
     pub fn write(&mut self) -> Result<()> {
         let key = format!("key{}", self.number());
         let put = self.insist(&self.production.endpoints(), &format!("put {key} x"))?;
+        self.acknowledged(key, &put)
+    }
+
+    /// Records a write, whose revision must be above every one that a client has seen.
+    pub fn acknowledged(&mut self, key: String, put: &Value) -> Result<()> {
         let revision = put["header"]["revision"].as_u64().context("no revision")?;
         let seen = std::mem::replace(&mut self.revision, revision);
         ensure!(

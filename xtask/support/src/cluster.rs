@@ -299,14 +299,27 @@ impl Cluster {
 
     /// Replaces the data of all Quorate members with a snapshot, and keeps its revisions.
     pub fn restore(&mut self, file: &str, token: &str) -> Result<()> {
+        let (server, token) = (
+            self.server.clone(),
+            format!("--initial-cluster-token={token}"),
+        );
+        self.restore_as(
+            &server,
+            &server.program,
+            &[file, "--bump-revision=0", &token],
+        )
+    }
+
+    /// Replaces the data of all members with `TOOL snapshot restore ARGS`, and starts `server`.
+    pub fn restore_as(&mut self, server: &Server, tool: &Path, args: &[&str]) -> Result<()> {
         (0..self.size()).for_each(|slot| self.kill(slot));
-        let token = format!("--initial-cluster-token={token}");
+        self.server = server.clone();
         for slot in 0..self.size() {
             std::fs::remove_dir_all(self.data(slot))?;
             let identity = self.identity(slot);
-            let mut args = vec!["snapshot", "restore", file, "--bump-revision=0", &token];
+            let mut args = [&["snapshot", "restore"], args].concat();
             args.extend(identity.iter().map(String::as_str));
-            shell::output(&self.server.program.to_string_lossy(), &args)?;
+            shell::output(&tool.to_string_lossy(), &args)?;
             self.spawn(slot, &[])?;
         }
         self.wait_healthy()

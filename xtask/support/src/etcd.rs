@@ -3,12 +3,15 @@
 //! `cargo xtask compat` and `cargo xtask bench` compare Quorate with them, and the Kubernetes test
 //! cluster uses etcd as its store. The first build takes a few minutes, and the result is cached.
 
-use crate::{go, shell};
-use anyhow::Result;
+use crate::cluster::Server;
+use crate::{conda, go, shell};
+use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 
 /// The etcd release that we compare with.
 pub const VERSION: &str = "3.7.3";
+/// The oldest release that our snapshot files are tested with.
+const OLD_VERSION: &str = "3.4.16";
 /// The newest release of etcd's load tool that is published as a module.
 const BENCHMARK_VERSION: &str = "3.7.1";
 
@@ -85,6 +88,32 @@ pub fn oracle() -> Result<Oracle> {
     })
 }
 
+/// Builds etcdutl if it is missing, and returns its path.
+pub fn etcdutl() -> Result<PathBuf> {
+    let module = "go.etcd.io/etcd/etcdutl/v3";
+    let program = Program {
+        name: "etcdutl",
+        require: format!("{module} v{VERSION}"),
+        // The import only makes Go download what the module's own main package needs.
+        main: "package main\n\nimport _ \"go.etcd.io/etcd/etcdutl/v3/etcdutl\"\n",
+    };
+    build_package(&go::cache()?, &program, module)
+}
+
+/// Installs an old release from conda-forge, and returns its server and its etcdctl.
+pub fn old() -> Result<(Server, PathBuf)> {
+    let program = conda::program("etcd", OLD_VERSION, "etcd")?;
+    let program = program.context("the old etcd needs micromamba")?;
+    let etcdctl = program.with_file_name("etcdctl");
+    let server = Server {
+        name: "the old etcd",
+        program,
+        first: &[],
+        more: &["--logger=zap"],
+    };
+    Ok((server, etcdctl))
+}
+
 /// The same with the load tools.
 pub fn tools() -> Result<Tools> {
     let [_, _, benchmark, load] = programs();
@@ -127,6 +156,10 @@ fn client(name: &'static str, main: &'static str) -> Result<PathBuf> {
 
 /// The path of a program, which is built unless it is there.
 fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
+    build_package(cache, program, ".")
+}
+
+fn build_package(cache: &Path, program: &Program, package: &str) -> Result<PathBuf> {
     // The version is part of the folder, so that a new one is built and an old one is not used.
     let version = program.require.rsplit(' ').next().unwrap_or_default();
     let source = cache
@@ -163,7 +196,7 @@ fn build(cache: &Path, program: &Program) -> Result<PathBuf> {
         "-s -w",
         "-o",
         &output,
-        ".",
+        package,
     ];
     shell::with_progress(&what, || go::run(&source, &args))?;
     std::fs::rename(&fresh, &target)?;

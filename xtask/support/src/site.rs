@@ -64,7 +64,8 @@ impl Site {
         Vec::from_iter((0..self.size()).map(|it| self.endpoint(it))).join(",")
     }
 
-    fn peer_url(&self, member: usize) -> String {
+    /// Returns a member's peer URL.
+    pub fn peer_url(&self, member: usize) -> String {
         format!(
             "http://127.0.0.1:{}",
             usize::from(self.port) + 2 * member + 1

@@ -1,0 +1,70 @@
+//! The actions that involve a real etcd.
+
+use super::actions::take_over;
+use super::model::{Drill, PATIENCE};
+use anyhow::{Result, ensure};
+use quorate_support::cluster::{Cluster, Layout};
+use quorate_support::{etcd, shell, wait};
+use std::process::{Command, Stdio};
+
+/// An installer starts etcd on a member's directory. It must fail, and change nothing.
+pub fn swap_binary(drill: &mut Drill) -> Result<()> {
+    let member = drill.random.below(drill.production.size());
+    drill.production.kill(member);
+    let (site, url) = (&drill.production, drill.production.endpoint(member));
+    let flags = format!(
+        "{} --listen-client-urls=http://{url} --advertise-client-urls=http://{url} \
+         --listen-peer-urls={}",
+        site.identity(member),
+        site.peer_url(member)
+    );
+    drill.note(&format!("etcd {flags}"));
+    let mut command = Command::new(etcd::old()?.0.program);
+    let mut etcd = command
+        .args(flags.split(' '))
+        .stderr(Stdio::null())
+        .spawn()?;
+    let exited = wait::try_until("etcd to fail", PATIENCE, || Ok(etcd.try_wait()?.is_some()));
+    drop(etcd.kill());
+    ensure!(!etcd.wait()?.success(), "etcd has exited without an error");
+    exited.and_then(|()| drill.production.start_all(""))
+}
+
+/// Exports from one of the four sources, writes to etcd, and returns with etcd's snapshot.
+pub fn round_trip(drill: &mut Drill) -> Result<()> {
+    let (first, file) = (drill.production.endpoint(0), drill.dir.join("etcd.db"));
+    drill.insist(&first, "snapshot save native.db")?;
+    let sources = [
+        String::new(),
+        "--from=native.db".to_owned(),
+        format!("--from={} --timeline={}", drill.archive(), drill.timeline),
+        format!("--from={}", drill.production.data(0).display()),
+    ];
+    let (source, file) = (&sources[drill.random.below(4)], file.display().to_string());
+    if !source.is_empty() {
+        drill.production.kill_all();
+    }
+    drill.quorate(&format!(
+        "snapshot export {file} {source} --endpoints={first}"
+    ))?;
+    drill.production.kill_all();
+
+    let ((server, etcdctl), site) = (etcd::old()?, drill.site()?);
+    let layout = Layout {
+        members: 1,
+        ..Layout::default()
+    };
+    let mut etcd = Cluster::start_as(&server, &drill.dir.join("etcd"), site.port, "", layout)?;
+    etcd.restore_as(&server, &etcdctl, &[&file])?;
+    let (endpoint, key) = (etcd.endpoint(0), format!("key{}", drill.number()));
+    let keys = drill.keys(&format!("--endpoints={endpoint}"))?;
+    ensure!(keys == drill.state.keys, "etcd has wrong data: {keys:?}");
+    let put = drill.insist(&endpoint, &format!("put {key} x"))?;
+    drill.acknowledged(key, &put)?;
+    let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
+    shell::output(&etcdctl.to_string_lossy(), &save)?;
+    drop(etcd);
+
+    drill.quorate(&format!("snapshot restore {file} {}", site.identity(0)))?;
+    take_over(drill, site)
+}
