@@ -34,6 +34,9 @@ pub fn write(run: &Run, topology: Topology) -> Result<()> {
     for folder in ["certs", "etcd", "tmp", "volumes"] {
         std::fs::create_dir_all(run.join(folder))?;
     }
+    for node in topology.nodes() {
+        std::fs::create_dir_all(run.node(node).join("kubelet/manifests"))?;
+    }
     // etcd warns about a folder that others can read.
     std::fs::set_permissions(run.join("etcd"), std::fs::Permissions::from_mode(0o700))?;
     let token = random_token()?;

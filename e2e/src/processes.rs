@@ -107,8 +107,12 @@ fn spawn(run: &Run, spec: &Spec) -> Result<Child> {
         command.arg(format!("--net={namespace}")).arg(&spec.program);
     }
     let extra = std::fs::read_to_string(run.extra_args(&spec.name)).unwrap_or_default();
+    let is_replaced = |arg: &str| {
+        let flag = arg.split_inclusive('=').next().unwrap_or(arg);
+        extra.lines().any(|line| line.starts_with(flag))
+    };
     command
-        .args(&spec.args)
+        .args(spec.args.iter().filter(|arg| !is_replaced(arg)))
         .args(extra.lines())
         .env("HOME", run.path())
         .env("TMPDIR", run.join("tmp"))

@@ -189,7 +189,8 @@ impl Run {
         self.join(&format!("{process}.stopped"))
     }
 
-    /// A file with more arguments for the next start of the named process, one per line.
+    /// A file with more arguments for the next start of the named process, one per line. They
+    /// replace its flags of the same name.
     pub fn extra_args(&self, process: &str) -> PathBuf {
         self.join(&format!("{process}.args"))
     }

@@ -23,6 +23,7 @@ podLogsDir: {{NODE_DIR}}/pods
 registerWithTaints: []
 resolvConf: ""
 serializeImagePulls: false
+staticPodPath: {{NODE_DIR}}/kubelet/manifests
 # Mounted Secrets are looked at every few seconds, so that a change of certificates takes no minutes.
 syncFrequency: 10s
 volumePluginDir: {{NODE_DIR}}/kubelet/plugins

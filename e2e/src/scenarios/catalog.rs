@@ -2,7 +2,7 @@
 
 use super::{
     backup, cel, chaos, cleanup, diagnostics, fields, fleet, full, hosted, install, keyspaces,
-    leave, life, manifests, manual, mishaps, namespace, nodes, objects, platforms, plugin,
+    kubeadm, leave, life, manifests, manual, mishaps, namespace, nodes, objects, platforms, plugin,
     production, recover, release, rewind, store, switch, tls, upgrade, users,
 };
 use crate::kube::Kube;
@@ -284,6 +284,12 @@ pub const LONG: &[Scenario] = &[
         needs: Needs::Node,
         run: |kube| store::on_quorate(kube, rewind::informers_converge),
     },
+    Scenario {
+        name: "kubeadm",
+        shows: "the guide moves kubeadm's static pod to Quorate and back, and loses no object",
+        needs: Needs::Image,
+        run: kubeadm::there_and_back,
+    },
 ];
 
 /// The scenarios that need only the Kubernetes API, so that they also run with `--kubeconfig`.
@@ -307,7 +313,7 @@ const LONG_GROUPS: [&[&str]; 9] = [
     &["hundred", "hosted"],
     &["fleet"],
     &["store"],
-    &["nodes"],
+    &["nodes", "kubeadm"],
     &["ipv6", "assigned-ids"],
     &["fields", "namespace", "dual-stack"],
     &["backup", "rewind"],

@@ -21,6 +21,7 @@ mod full;
 mod hosted;
 mod install;
 mod keyspaces;
+mod kubeadm;
 mod leave;
 mod life;
 mod load;

@@ -1,0 +1,10 @@
+# Makes kubeadm's etcd pod run Quorate. Apply it with `kubectl patch --local`, or pass this
+# directory to kubeadm's --patches. See docs/kubeadm.md.
+spec:
+  containers:
+    - name: etcd
+      image: quorate/quorate:0.2.0
+      # Only root can read the keys and the data directory that kubeadm creates.
+      securityContext:
+        runAsUser: 0
+        runAsGroup: 0

@@ -1,0 +1,199 @@
+//! Follows `docs/kubeadm.md`: replaces etcd in kubeadm's static pod with Quorate, and goes back.
+//!
+//! The scenario has a cluster of its own. Its API server is a process, so two commands of the guide
+//! are replaced by ones that stop and start that process.
+
+use super::{Kube, now, seconds_since};
+use crate::image::{self, archive};
+use crate::topology::{Family, Node};
+use crate::traces::processes_of;
+use crate::{up, versions};
+use anyhow::{Context, Result, ensure};
+use quorate_support::{conda, etcd, shell, transcript, wait};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::time::Duration;
+
+const GUIDE: &str = "docs/kubeadm.md";
+const STEP_MAX: Duration = Duration::from_secs(300);
+const KINDS: &str = "namespaces,nodes,secrets,configmaps,serviceaccounts,deployments,replicasets,\
+    services,clusterroles";
+
+/// Moves the cluster's etcd into the pod that kubeadm generates. `/etc` changes only in the run.
+const SETUP: &str = r#"
+mkdir -p /run/etc/upper /run/etc/work
+mount -t overlay -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work overlay /etc
+rm -rf /etc/kubernetes /var/lib/etcd /var/backups/etcd
+mkdir /etc/kubernetes
+ln -s "$STATIC_PODS" $MANIFESTS
+for name in etcd-ca etcd-server etcd-peer etcd-healthcheck-client apiserver-etcd-client; do
+  kubeadm init phase certs $name --config=kubeadm.json
+done
+printf -- '--etcd-%s\n' servers=https://127.0.0.1:2379 cafile=$PKI/ca.crt \
+  certfile=$PKI/../apiserver-etcd-client.crt keyfile=$PKI/../apiserver-etcd-client.key > "$API_ARGS"
+mv $MANIFESTS/kube-apiserver.yaml .
+touch "$ETCD_STOPPED"
+wait_closed 6443
+wait_closed 2379
+cp -a "$ETCD_DATA" /var/lib/etcd
+kubeadm init phase etcd local --config=kubeadm.json
+until quorate endpoint health $CLIENT; do sleep 1; done
+mv kube-apiserver.yaml $MANIFESTS
+until kubectl label node --all node-role.kubernetes.io/control-plane=; do sleep 1; done
+kubectl create secret generic kept --from-literal=a=b
+kubectl create deployment idle --image=localhost/pause:1
+"#;
+
+const BACKUP: &str = r#"
+test -f /var/lib/etcd/member
+kubectl -n kube-system create job now --from=cronjob/etcd-backup
+kubectl -n kube-system wait --for=condition=Complete job/now --timeout=120s
+etcdutl snapshot status /var/backups/etcd/etcd.db
+kubectl create secret generic written-to-quorate --from-literal=c=d
+"#;
+
+pub fn there_and_back(outer: &Kube) -> Result<()> {
+    let etcd_image = outer.run().join("tmp").join("etcd.tar");
+    let program = archive::File::program("usr/local/bin/etcd", fs::read(etcd::oracle()?.etcd)?);
+    let image = archive::Image {
+        name: format!("localhost/etcd:{}", etcd::VERSION),
+        config: image::Config {
+            env: vec![image::PATH_VARIABLE.to_owned()],
+            ..image::Config::default()
+        },
+        files: vec![program],
+    };
+    archive::write(&image, &etcd_image)?;
+    let started = up::start(&up::Options {
+        images: vec![etcd_image, image::default_archive()?],
+        ..up::Options::default()
+    })?;
+    let result = follow(&started.kube);
+    if result.is_err() {
+        super::keep_logs(&started.kube);
+    }
+    result.and(started.end())
+}
+
+fn follow(kube: &Kube) -> Result<()> {
+    prepare(kube)?;
+    run(kube, SETUP)?;
+    scale(kube, 2)?;
+    let others = |name| processes_of(&format!("{name}={}", kube.run().shown()));
+    let clients = || anyhow::Ok([others("--root-ca-file")?, others("--root-dir")?].concat());
+    let before = clients()?;
+    ensure!(before.len() == 2, "the clients are {before:?}");
+    let steps = [
+        ("Move to Quorate", BACKUP, 3),
+        ("Move back to etcd", "test -d /var/lib/etcd/member", 1),
+    ];
+    for (heading, then, replicas) in steps {
+        let (stored, began) = (objects(kube)?, now());
+        run(kube, &section(heading)?).context(heading)?;
+        let seconds = seconds_since(began);
+        let lost = Vec::from_iter(stored.difference(&objects(kube)?).cloned());
+        ensure!(lost.is_empty(), "{heading}: lost {lost:?}");
+        println!("  {heading}: {} objects in {seconds:.0} s", stored.len());
+        run(kube, then)?;
+        scale(kube, replicas)?;
+    }
+    ensure!(
+        clients()? == before,
+        "the controller manager or the kubelet has restarted"
+    );
+    Ok(())
+}
+
+/// Creates the directory in which the guide runs, with its programs and kubeadm's configuration.
+fn prepare(kube: &Kube) -> Result<()> {
+    let dir = kube.run().join("guide");
+    fs::create_dir(&dir)?;
+    let kubeadm = conda::program("kubernetes-node", versions::KUBERNETES, "kubeadm")?;
+    let links = [
+        ("kubeadm", kubeadm.context("kubeadm is not available")?),
+        ("quorate", image::program_of_the_tests()?.0),
+        ("etcdutl", etcd::etcdutl()?),
+        ("deploy", shell::root().join("deploy")),
+    ];
+    for (name, target) in links {
+        symlink(target, dir.join(name))?;
+    }
+    let (version, address) = ("kubeadm.k8s.io/v1beta4", Node::FIRST.address(Family::V4));
+    let socket = format!("unix://{}", kube.run().containerd(Node::FIRST).display());
+    let node = json!({
+        "apiVersion": version, "kind": "InitConfiguration",
+        "localAPIEndpoint": {"advertiseAddress": address},
+        "nodeRegistration": {"name": "cp1", "criSocket": socket},
+    });
+    let cluster = json!({
+        "apiVersion": version, "kind": "ClusterConfiguration",
+        "kubernetesVersion": versions::KUBERNETES,
+        "etcd": {"local": {"imageRepository": "localhost", "imageTag": etcd::VERSION}},
+    });
+    let config = format!("{node}\n---\n{cluster}\n");
+    Ok(fs::write(dir.join("kubeadm.json"), config)?)
+}
+
+/// Returns the commands under a heading of the guide.
+fn section(heading: &str) -> Result<String> {
+    let page = shell::read(&shell::root().join(GUIDE))?;
+    let text = page.split("\n## ").find(|it| it.starts_with(heading));
+    let steps = transcript::parse(text.with_context(|| format!("{GUIDE} has no {heading:?}"))?)?;
+    Ok(Vec::from_iter(steps.into_iter().map(|step| step.command)).join("\n"))
+}
+
+/// Runs commands as root on the node, after the guide's preparation.
+fn run(kube: &Kube, commands: &str) -> Result<()> {
+    let (run, dir) = (kube.run(), kube.run().join("guide"));
+    let script = format!(
+        "cd {dir:?}\nPATH=$PWD:$PATH\n{}\n{commands}",
+        section("Prepare each node")?
+    );
+    let script = script
+        .replace("10.0.0.1", &Node::FIRST.address(Family::V4))
+        .replace("mv $MANIFESTS/kube-apiserver.yaml .", "touch $API_STOPPED")
+        .replace("mv kube-apiserver.yaml $MANIFESTS", "rm $API_STOPPED");
+    let mounts = kube.inside("/".as_ref()).with_file_name("ns/mnt");
+    let output = kube
+        .command("nsenter")
+        .arg(format!("--mount={}", mounts.display()))
+        .args(["timeout", &STEP_MAX.as_secs().to_string()])
+        .args(["sh", "-exc", &script])
+        .envs([
+            ("API_STOPPED", run.stopped("kube-apiserver")),
+            ("API_ARGS", run.extra_args("kube-apiserver")),
+            ("ETCD_STOPPED", run.stopped("etcd")),
+            ("ETCD_DATA", run.join("etcd")),
+            (
+                "STATIC_PODS",
+                run.node(Node::FIRST).join("kubelet/manifests"),
+            ),
+        ])
+        .output()?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}: {log}", output.status);
+    Ok(())
+}
+
+/// Returns the name and the UID of each object. A mirror pod changes with its manifest.
+fn objects(kube: &Kube) -> Result<BTreeSet<String>> {
+    let columns = "--output=custom-columns=K:.kind,N:.metadata.name,U:.metadata.uid";
+    let all = kube.kubectl(&["get", KINDS, "--all-namespaces", columns])?;
+    let pods = kube.kubectl(&["get", "pods", columns])?;
+    let lines = all.lines().chain(pods.lines());
+    Ok(lines
+        .map(|line| Vec::from_iter(line.split_whitespace()).join(" "))
+        .collect())
+}
+
+/// Needs the watches of the controllers, the scheduler and the kubelet.
+fn scale(kube: &Kube, replicas: usize) -> Result<()> {
+    let count = format!("--replicas={replicas}");
+    kube.kubectl(&["scale", "deployment", "idle", &count])?;
+    wait::until(&format!("{replicas} pods run"), STEP_MAX, || {
+        let phases = kube.kubectl(&["get", "pods", "--output=jsonpath={..status.phase}"]);
+        phases.is_ok_and(|it| it == vec!["Running"; replicas].join(" "))
+    })
+}
