@@ -357,7 +357,7 @@ fn damage(drill: &mut Drill) -> Result<()> {
         );
     }
     drill.insist(&drill.production.endpoints(), "backup wait --new-base")?;
-    // As the manual advises. A listing would otherwise count on this object if the new base is lost.
+    // The manual advises this. Otherwise a listing relies on the object once the new base is lost.
     drill.note(&format!("rm -f {object}"));
     shell::output("rm", &["-f", object]).map(drop)
 }

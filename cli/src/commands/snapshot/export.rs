@@ -202,7 +202,7 @@ async fn receive(client: &Client, file: &Path, format: Format) -> Result<Part, B
     let work = async {
         let (mut stream, _channel) = client.open("not saved", open).await?;
         let broken = |status| client.refusal("not saved", &status);
-        // The last piece is the digest of the others. They are checked as they come, because reading
+        // The last piece is the digest of the others. They are checked on arrival, because reading
         // gigabytes once more would take a core from a member on the same host.
         let (mut digest, mut last, mut bar) = (Context::new(&SHA256), Vec::new().into(), None);
         while let Some(piece) = stream.message().await.map_err(broken)? {
