@@ -81,7 +81,8 @@ pub enum Error {
     #[error(
         "{path:?}: {why}. The lost data may include votes or acknowledged writes, so this member \
          must not rejoin under its old ID: remove it from the cluster and add a new member with \
-         an empty directory. Nothing was changed"
+         an empty directory. If it is the only member, run `quorate snapshot restore` on its data \
+         directory. Nothing was changed"
     )]
     LostPromise {
         /// The file or directory whose content is missing or damaged.

@@ -20,36 +20,58 @@ const TEXT: &str = "This is a Quorate data directory. The file \"member\" keeps 
 /// # Errors
 /// [`Error::Foreign`]. Other faults are left to [`crate::DataDir::open`].
 pub fn check(disk: &dyn Disk) -> Result<(), Error> {
-    let exists = |name| disk.exists(name).unwrap_or(false);
-    let is_ours = identity::FILES.into_iter().any(exists);
-    let is_gone = match disk.list(GUARD) {
-        Ok(names) => names.is_empty().then_some(true),
-        Err(error) => Some(error.kind() == ErrorKind::NotFound),
+    check_for_etcd(disk)?;
+    let is_gone = (disk.list(GUARD).err()).is_none_or(|error| error.kind() == ErrorKind::NotFound);
+    if is_gone && is_ours(disk) && exists(disk, WITNESS) {
+        return Err(foreign(
+            disk,
+            "has lost its file \"member\". etcd's procedures delete that path to wipe a member, but \
+             Quorate's data is still here",
+            "To wipe this member, delete everything in the directory, and in --wal-dir if it has \
+             one. To keep its data, create an empty file named \"member\".",
+        ));
+    }
+    Ok(())
+}
+
+/// Rejects a directory with etcd's subdirectory, unless that is known to be empty.
+pub(crate) fn check_for_etcd(disk: &dyn Disk) -> Result<(), Error> {
+    let has_data = match disk.list(GUARD) {
+        Ok(names) => !names.is_empty(),
+        // Only its owner can list the directory that etcd creates.
+        Err(error) => error.kind() != ErrorKind::NotADirectory && exists(disk, GUARD),
     };
-    let (found, remedy) = match (is_gone, is_ours) {
-        (None, false) => (
+    match (has_data, is_ours(disk)) {
+        (false, _) => Ok(()),
+        (true, false) => Err(foreign(
+            disk,
             "is an etcd data directory",
             "Use an empty directory, and import the etcd data from a snapshot (docs/migrate.md).",
-        ),
-        (None, true) => (
+        )),
+        (true, true) => Err(foreign(
+            disk,
             "holds Quorate's data, and etcd's data in its subdirectory \"member\"",
             "Move that subdirectory out. To serve etcd's data, run `quorate snapshot restore \
              member/snap/db --skip-hash-check` for an empty directory. To keep Quorate's data, \
              create an empty file named \"member\".",
-        ),
-        (Some(true), true) if exists(WITNESS) => (
-            "has lost its file \"member\". etcd's procedures delete that path to wipe a member, but \
-             Quorate's data is still here",
-            "To wipe this member, delete everything in the directory. To keep its data, create an \
-             empty file named \"member\".",
-        ),
-        (Some(_), _) => return Ok(()),
-    };
-    Err(Error::Foreign {
+        )),
+    }
+}
+
+fn exists(disk: &dyn Disk, name: &str) -> bool {
+    disk.exists(name).unwrap_or(false)
+}
+
+fn is_ours(disk: &dyn Disk) -> bool {
+    identity::FILES.into_iter().any(|name| exists(disk, name))
+}
+
+fn foreign(disk: &dyn Disk, found: &str, remedy: &'static str) -> Error {
+    Error::Foreign {
         path: disk.display(""),
         found: found.to_owned(),
         remedy,
-    })
+    }
 }
 
 /// Creates the guard unless it exists. Call it after the identity file is durable, because earlier

@@ -508,7 +508,10 @@ fn fresh(disk: &Arc<dyn Disk>, rng: &mut dyn Rng) -> Result<Twin<IdentityRecord>
     if exists(LOG_DIR)? {
         return Err(Error::LostPromise {
             path: disk.display(""),
-            why: "the write-ahead log exists, but the identity file is missing".to_owned(),
+            why: format!(
+                "the write-ahead log {:?} exists, but the identity file is missing",
+                disk.display(LOG_DIR)
+            ),
         });
     }
     let directory_id = random_id(rng);
@@ -695,10 +698,13 @@ mod tests {
 
     #[test]
     fn a_log_without_an_identity_and_an_etcd_directory_are_refused() {
-        for (name, expected) in [("wal", "identity file is missing"), ("member", "an etcd")] {
+        for (name, expected) in [
+            ("wal", "identity file is missing"),
+            ("member/snap", "an etcd"),
+        ] {
             let root = directory();
             RealDisk::new(root.path()).create_dir("").unwrap();
-            std::fs::create_dir(root.path().join(name)).unwrap();
+            std::fs::create_dir_all(root.path().join(name)).unwrap();
             let refused = open(root.path()).err().unwrap();
             assert!(refused.to_string().contains(expected), "{refused}");
         }
