@@ -453,7 +453,7 @@ const REMEDIES: &[(&str, &str)] = &[
     ),
     (
         "not enough started members",
-        "Start the members that are down, and then try again.",
+        "Start the members that are down, and then try again. The last voter cannot be removed.",
     ),
     (
         "unhealthy cluster",

@@ -16,6 +16,7 @@ use crate::failure::Failure;
 const INTERRUPTED: i32 = 130;
 
 static TEMPORARY: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+static LISTENING: OnceLock<std::io::Result<()>> = OnceLock::new();
 static CAN_STOP: AtomicBool = AtomicBool::new(false);
 static MUST_STOP: AtomicBool = AtomicBool::new(false);
 
@@ -24,7 +25,6 @@ pub struct Stoppable(());
 
 impl Stoppable {
     pub fn begin() -> Result<Self, Failure> {
-        static LISTENING: OnceLock<std::io::Result<()>> = OnceLock::new();
         if let Err(error) = LISTENING.get_or_init(listen) {
             return Err(Failure::refused(format!("cannot handle signals: {error}")));
         }
@@ -47,6 +47,8 @@ pub fn is_requested() -> bool {
 pub fn remove_on_exit(dir: &Path) {
     let mut dirs = TEMPORARY.lock().unwrap_or_else(PoisonError::into_inner);
     dirs.push(dir.to_owned());
+    // If this fails, the next `Stoppable` reports it.
+    LISTENING.get_or_init(listen);
 }
 
 /// Ends the process without running destructors, but deletes the registered directories.

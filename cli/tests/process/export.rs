@@ -22,11 +22,10 @@ fn every_source_exports_the_same_data() {
     );
     let running = run(&cluster, "! quorate snapshot export no --from m0 2>&1");
     assert!(running.contains("in use"), "{running}");
-    let itself = run(
-        &cluster,
-        "! quorate snapshot export native --from native 2>&1",
-    );
-    assert!(itself.contains("would replace its source"), "{itself}");
+    for line in ["native --from native", "m0/history/new --from m0"] {
+        let itself = run(&cluster, &format!("! quorate snapshot export {line} 2>&1"));
+        assert!(itself.contains("would change its source"), "{itself}");
+    }
     (0..3).for_each(|slot| cluster.kill(slot));
     let expected = run(&cluster, &format!("{STATUS} native"));
     assert_eq!(run(&cluster, &format!("{STATUS} running")), expected);
@@ -34,11 +33,20 @@ fn every_source_exports_the_same_data() {
         let line = format!("quorate snapshot export it --from {source} >/dev/null; {STATUS} it");
         assert_eq!(run(&cluster, &line), expected, "{source}");
     }
-    let earlier =
-        format!("quorate snapshot export it --from {url} --at 3 2>&1; {STATUS} it -o json");
+    let earlier = format!(
+        "quorate snapshot export it --from {url} --at 3 2>&1; quorate snapshot status it -o json"
+    );
     let earlier = run(&cluster, &earlier);
     assert!(earlier.contains("may have seen revision 5"), "{earlier}");
     assert!(earlier.contains(r#""keys":2"#), "{earlier}");
+
+    // A copy of a member with --wal-dir has a link to the original's log.
+    let linked = "mkdir w; mv m0/wal w; ln -s $PWD/w/wal m0; ! quorate snapshot status m0 2>&1";
+    assert!(run(&cluster, linked).contains("Set --source-wal-dir"));
+    let given = run(&cluster, &format!("{STATUS} m0 --source-wal-dir w"));
+    assert_eq!(given, expected);
+    let mixed = "rm m1/member; mkdir -p m1/member/snap; ! quorate snapshot status m1 2>&1";
+    assert!(run(&cluster, mixed).contains("etcd's data"));
 }
 
 #[test]

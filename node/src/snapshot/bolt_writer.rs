@@ -12,7 +12,7 @@ use super::error::Error;
 pub(super) const PAGE_BYTES: usize = 4096;
 /// A leaf spans several pages, so that little of its last page stays empty.
 const LEAF_BYTES: usize = 8 * PAGE_BYTES;
-/// So many revisions fit into one page. bbolt requires at least two children.
+/// This many revision keys fit into one page. bbolt requires at least two children.
 const CHILDREN_MAX: usize = 120;
 const META: u32 = 4;
 const FREELIST: u32 = 16;

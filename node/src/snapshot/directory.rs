@@ -17,6 +17,8 @@ pub struct Salvaged {
     pub store: Store,
     /// Why the member may have acknowledged later writes.
     pub loss: Option<String>,
+    /// Whether its cluster has or had other members, which may have later writes.
+    pub has_peers: bool,
 }
 
 /// Returns whether a directory is a member's, as opposed to a backup archive.
@@ -27,23 +29,42 @@ pub fn is_data_directory(dir: &Path) -> bool {
 
 /// Copies the revision log, and applies the rest of the write-ahead log to the copy. Like
 /// `--force-new-cluster`, it keeps entries that are not known to be committed.
+///
+/// A member with `--wal-dir` has a link to its log. In a copy, that link leads to the original's
+/// later writes, so the caller must give the directory as `wal_dir`.
 pub fn salvage(
     dir: &Path,
+    wal_dir: Option<&Path>,
     to: &Destination,
     progress: &mut dyn FnMut(u64) -> Result<(), Error>,
 ) -> Result<Salvaged, Error> {
     let disk = RealDisk::new(dir);
     let stopped = Stopped::open(&disk)?;
+    if let (None, Ok(link)) = (wal_dir, dir.join(WAL_DIR).read_link()) {
+        let text = format!(
+            "its member has used --wal-dir={}. Set --source-wal-dir to that directory, or to the \
+             copy of it that belongs to this one",
+            link.parent().unwrap_or(&link).display()
+        );
+        return Err(io::Error::other(text).into());
+    }
+    if !dir.join(HISTORY_DIR).is_dir() {
+        return Err(unusable(&"it is missing"));
+    }
     stopped.copy(HISTORY_DIR, &*to.disk, progress)?;
     let open = || Store::open(Arc::clone(&to.disk), to.dir, to.options);
     let (mut store, is_cut_short) = match open() {
         Err(Fatal::Log(error)) if error.is_damage() => {
             forget_watermark(&*to.disk, to.dir)?;
-            (open().map_err(|error| unusable(&error))?.0, true)
+            (
+                open().map_err(|error| unusable(&without_remedy(&error)))?.0,
+                true,
+            )
         }
         opened => (opened?.0, false),
     };
-    let remainder = stopped.entries_after(WAL_DIR, store.applied());
+    let wal = RealDisk::new(wal_dir.unwrap_or(dir));
+    let remainder = stopped.entries_after(&wal, WAL_DIR, store.applied());
     for entry in &remainder.entries {
         store.replay(entry)?;
     }
@@ -56,7 +77,22 @@ pub fn salvage(
         true => format!("the end of its revision log is lost, and its write-ahead log {why}"),
         false => format!("its write-ahead log {why}"),
     });
-    Ok(Salvaged { store, loss })
+    let has_peers = store.reader().members().members.len() > 1 || stopped.has_left();
+    Ok(Salvaged {
+        store,
+        loss,
+        has_peers,
+    })
+}
+
+/// The storage engine's advice is for a member that is about to start.
+fn without_remedy(error: &Fatal) -> String {
+    let text = error.to_string();
+    text.split("rebuild this member")
+        .next()
+        .unwrap_or_default()
+        .trim_end_matches([' ', ':', ';', '.'])
+        .to_owned()
 }
 
 fn unusable(why: &dyn std::fmt::Display) -> Error {

@@ -4,6 +4,7 @@
 
 use crate::error::{Error, IoContext};
 use crate::format;
+use crate::guard;
 use crate::identity::{self, Copies};
 use crate::inspect::log_id_of_segments;
 use crate::lock::{self, Lock};
@@ -32,9 +33,11 @@ impl<'d> Stopped<'d> {
     /// Locks the directory at the root of `disk`.
     ///
     /// # Errors
-    /// [`Error::Locked`] if its member is running, and [`Error::Foreign`] for another format.
+    /// [`Error::Locked`] if its member is running, and [`Error::Foreign`] for another format
+    /// or for etcd's data.
     pub fn open(disk: &'d dyn Disk) -> Result<Self, Error> {
         let _lock = lock::for_reading(disk)?;
+        guard::check_for_etcd(disk)?;
         match format::detect(disk) {
             Some(other) if !format::SUPPORTED.contains(&other) => {
                 Err(format::mismatch(disk, other))
@@ -79,20 +82,30 @@ impl<'d> Stopped<'d> {
         Ok(to.sync_dir(dir).context("sync", || to.display(dir))?)
     }
 
-    /// Returns the entries of the write-ahead log in `dir` that follow `applied`.
-    pub fn entries_after(&self, dir: &str, applied: EntryId) -> Remainder {
-        self.read_log(dir, applied).unwrap_or_else(|error| {
+    /// Returns whether the member was removed or replaced, so that its cluster went on without it.
+    pub fn has_left(&self) -> bool {
+        match identity::read(self.disk, OpenMode::ReadOnly).map(|it| Copies::of(&it)) {
+            Ok(Copies::Good(record, _)) => {
+                identity::member_identity(&record).is_some_and(|it| it.removed || it.stale)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the entries of the write-ahead log in `dir` of `wal` that follow `applied`.
+    pub fn entries_after(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Remainder {
+        self.read_log(wal, dir, applied).unwrap_or_else(|error| {
             let (entries, loss) = (Vec::new(), Some(format!("is unreadable ({error})")));
             Remainder { entries, loss }
         })
     }
 
-    fn read_log(&self, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
+    fn read_log(&self, wal: &dyn Disk, dir: &str, applied: EntryId) -> Result<Remainder, Error> {
         let log_id = match Copies::of(&identity::read(self.disk, OpenMode::ReadOnly)?) {
             Copies::Good(record, _) => record.owner,
-            _ => log_id_of_segments(self.disk, dir)?,
+            _ => log_id_of_segments(wal, dir)?,
         };
-        let found = load(self.disk, dir, log_id, true, OpenMode::ReadOnly)?;
+        let found = load(wal, dir, log_id, true, OpenMode::ReadOnly)?;
         let base = found.folded.base.as_ref().map(|base| base.last);
         let mut ids = std::iter::once(base.unwrap_or_default())
             .chain(found.folded.entries.iter().map(|entry| entry.id));

@@ -125,8 +125,8 @@ impl Replica {
         self.write(self.marker()).await
     }
 
-    /// Raises the target's revision far above the source's, unless it is above it. A client's cached
-    /// revision then matches no copied key. Returns why the target cannot do that.
+    /// Raises the target's revision far above the source's, unless it is above it. A client's
+    /// cached revision then matches no copied key. Returns why the target cannot do that.
     pub async fn overtake(&mut self) -> Result<Option<String>, Failure> {
         // A watcher resumes at the revision after the source's, which must be compacted.
         if self.written > self.source_revision + 1 {
@@ -272,7 +272,8 @@ impl Replica {
         };
         Err(Failure::refused(format!(
             "the target is in use: key {} is not part of an unfinished copy, and would be lost.\n\
-             Check --endpoints, or migrate to an empty cluster.",
+             If you have run --finish, the migration is complete. Otherwise, check --endpoints, or \
+             migrate to an empty cluster.",
             shown(&stranger.key)
         )))
     }

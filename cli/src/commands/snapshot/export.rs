@@ -34,6 +34,12 @@ pub struct ExportArgs {
     /// cluster. It is restored in $TMPDIR.
     #[arg(long, value_name = "SOURCE")]
     from: Option<PathBuf>,
+    /// Accept a source without a checksum, such as member/snap/db of a stopped etcd member.
+    #[arg(long, requires = "from")]
+    skip_hash_check: bool,
+    /// The --wal-dir of the member whose data directory is read.
+    #[arg(long, value_name = "DIR", requires = "from")]
+    source_wal_dir: Option<PathBuf>,
     #[command(flatten)]
     point: Point,
     #[command(flatten)]
@@ -61,18 +67,25 @@ pub async fn save(file: &Path, common: &Common) -> Result<(), Failure> {
 
 pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
     let (file, format, access) = (&args.file, args.format, args.access);
+    if file.as_os_str() == "-" {
+        return Err(Failure::usage(
+            "an export cannot go to standard output. Specify a file path.",
+        ));
+    }
     let source = |file| Source {
         file,
-        skip_hash_check: false,
+        skip_hash_check: args.skip_hash_check,
+        source_wal_dir: args.source_wal_dir.clone(),
         access,
     };
     let part = if let Some(from) = args.from {
-        if from
-            .canonicalize()
-            .is_ok_and(|it| file.canonicalize().is_ok_and(|file| file == it))
+        if [Some(&from), args.source_wal_dir.as_ref()]
+            .into_iter()
+            .flatten()
+            .any(|it| is_within(file, it))
         {
             return Err(Failure::usage(
-                "the export would replace its source. Choose another file name.",
+                "the export would change its source. Choose a file outside it.",
             ));
         }
         convert(&source(from), &args.point, file, format).await?
@@ -94,6 +107,15 @@ pub async fn export(args: ExportArgs, common: &Common) -> Result<(), Failure> {
         );
     }
     finish(part, file, common)
+}
+
+/// Returns whether `file`, which need not exist, is `source` or is below it.
+fn is_within(file: &Path, source: &Path) -> bool {
+    let (Ok(file), Ok(source)) = (std::path::absolute(file), source.canonicalize()) else {
+        return false;
+    };
+    let mut resolved = file.ancestors().filter_map(|it| it.canonicalize().ok());
+    resolved.next().is_some_and(|it| it.starts_with(source))
 }
 
 fn finish(part: Part, file: &Path, common: &Common) -> Result<(), Failure> {

@@ -36,6 +36,9 @@ pub struct Source {
         hide_possible_values = true
     )]
     pub skip_hash_check: bool,
+    /// The --wal-dir of the member whose data directory is read.
+    #[arg(long, value_name = "DIR")]
+    pub source_wal_dir: Option<PathBuf>,
     #[command(flatten)]
     pub access: AccessArgs,
 }
@@ -67,7 +70,7 @@ impl Point {
 
 pub fn needs_archive() -> Failure {
     Failure::usage(
-        "--at, --timeline and --follow need a backup archive. Any other source has only one state.",
+        "points in time and timelines need a backup archive. Any other source has only one state.",
     )
 }
 
@@ -87,6 +90,10 @@ pub fn failed(file: &Path, error: &dyn Error) -> Failure {
 impl Source {
     pub async fn find(&self) -> Result<Found, Failure> {
         let url = self.file.to_string_lossy();
+        if self.source_wal_dir.is_some() && !is_data_directory(&self.file) {
+            let why = format!("{url} is not a data directory. Remove --source-wal-dir.");
+            return Err(Failure::usage(why));
+        }
         let is_url = url.contains("://") && !self.file.exists();
         if !is_url && !self.file.is_dir() {
             let found = self.file.metadata();
@@ -148,14 +155,18 @@ impl Source {
 
     /// Copies the state of a stopped member, and reports how far it reaches.
     pub async fn salvage(&self, to: Destination) -> Result<Store, Failure> {
-        let dir = self.file.clone();
+        let (dir, wal_dir) = (self.file.clone(), self.source_wal_dir.clone());
         let job = move || {
             let _spinner = progress::spinner("Reading the data directory");
             let mut check = |_| Ok(archive::check_interrupt().map_err(io::Error::other)?);
-            Ok(salvage(&dir, &to, &mut check))
+            Ok(salvage(&dir, wal_dir.as_deref(), &to, &mut check))
         };
         let salvaged = archive::blocking(job).await?;
-        let Salvaged { store, loss } = salvaged.map_err(|error| failed(&self.file, &error))?;
+        let Salvaged {
+            store,
+            loss,
+            has_peers,
+        } = salvaged.map_err(|error| failed(&self.file, &error))?;
         let (dir, reader) = (self.file.display(), store.reader());
         eprintln!("The last revision in {dir} is {}.", reader.revision());
         if let Some(why) = loss {
@@ -164,7 +175,7 @@ impl Source {
                 printable(&why)
             );
         }
-        if reader.members().members.len() > 1 {
+        if has_peers {
             eprintln!("Warning: the other members of its cluster may have later writes.");
         }
         Ok(store)
