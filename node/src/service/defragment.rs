@@ -33,12 +33,15 @@ impl Call<'_> {
         // A snapshot from the leader replaces the files, and leaves nothing to wait for.
         while service.reader()?.log().is_same(&log) {
             let (pruned, work) = (reader.pruned_revision(), Arc::clone(&work));
-            let pending = move || Ok(work.pending(pruned.0.max(0).cast_unsigned()));
+            // A mark needs a quorum. Without one, the active segment stays as it is.
+            let can_mark = service.member().leader != 0;
+            let pending = move || Ok(work.pending(pruned.0.max(0).cast_unsigned(), can_mark));
             match self.client.offload(pending).await? {
                 _ if pruned < compacted => {}
                 None => break,
                 Some(Pending::Mark) => _ = propose(self.client, Op::Noop).await?,
                 Some(Pending::Rewrite) => {}
+                Some(Pending::Backup) => self.await_backup(false).await.map(drop)?,
             }
             if std::mem::replace(&mut total, log.sizes().total) > total {
                 progress_ms = service.now_ms();

@@ -68,7 +68,10 @@ impl Call<'_> {
         let source = match format.unwrap_or(service.config.snapshot_format) {
             Format::Etcd => export(service, reader)?,
             Format::Quorate => match self.native(&reader).await {
-                Err(_) if service.handle.volume().is_short() => export(service, reader)?,
+                Err(_) if service.handle.volume().is_short() => {
+                    tracing::warn!("the volume is full, so this snapshot has etcd's format");
+                    export(service, reader)?
+                }
                 archive => Source::Native(Box::new(archive?), None),
             },
         };

@@ -31,6 +31,11 @@ pub(super) fn choose(shared: &Shared, manifest: &Manifest, compacted: u64) -> Ch
     if let Some(hold) = shared.hold.get() {
         sealed = &sealed[..hold.free_segments(shared, sealed)];
     }
+    choose_among(shared, sealed, compacted)
+}
+
+/// Like [`choose`], among these first segments, whether or not a backup holds them.
+pub(super) fn choose_among(shared: &Shared, sealed: &[Listed], compacted: u64) -> Choice {
     let view = shared.view.read();
     let weighed: Vec<Weight> = sealed
         .iter()

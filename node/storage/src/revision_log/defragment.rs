@@ -3,7 +3,7 @@
 //! The compactor does the work. While a [`Defragmentation`] exists, it rewrites segments with fewer
 //! obsolete records, and the next mark seals the active segment if that has enough of them.
 
-use super::choose::{Choice, DEAD_PERCENT_URGENT, choose};
+use super::choose::{Choice, DEAD_PERCENT_URGENT, choose, choose_among};
 use super::read::LogReader;
 use super::segment::Segment;
 use super::shared::Shared;
@@ -20,6 +20,8 @@ pub enum Pending {
     Mark,
     /// The compactor has sealed segments to rewrite.
     Rewrite,
+    /// The segments to rewrite are not archived yet.
+    Backup,
 }
 
 impl LogReader {
@@ -38,14 +40,18 @@ impl LogReader {
 impl Defragmentation {
     /// Returns the remaining work, given the revision up to which the key index is pruned. It can
     /// wait for the disk.
-    pub fn pending(&self, pruned: u64) -> Option<Pending> {
+    pub fn pending(&self, pruned: u64, can_mark: bool) -> Option<Pending> {
         let (shared, _pin) = (&self.0, LogReader::new(Arc::clone(&self.0)).pin());
         let manifest = shared.manifest.lock().clone();
         let active = Arc::clone(&shared.view.read().segments[&manifest.active().id]);
-        if shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {
+        if can_mark && shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {
             return Some(Pending::Mark);
         }
-        (choose(shared, &manifest, pruned) != Choice::Nothing).then_some(Pending::Rewrite)
+        if choose(shared, &manifest, pruned) != Choice::Nothing {
+            return Some(Pending::Rewrite);
+        }
+        let without_hold = choose_among(shared, manifest.sealed(), pruned);
+        (without_hold != Choice::Nothing).then_some(Pending::Backup)
     }
 }
 
