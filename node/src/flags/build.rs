@@ -51,6 +51,7 @@ pub(super) fn build(raw: &Raw, dials_tls: bool) -> Result<NodeConfig, UsageError
         .iter()
         .all(|it| urls::is_secure(it));
     tls::peer_urls_agree(flag, &advertise_peer_urls, has_tls, has_plaintext)?;
+    tls::peer_ports_differ(listened, &advertise_peer_urls)?;
     if let Start::Static {
         initial_cluster, ..
     } = &start

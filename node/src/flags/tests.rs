@@ -412,6 +412,8 @@ fn a_plaintext_listener_where_tls_is_asked_for_is_refused() {
             "needs --peer-trusted-ca-file",
         ),
         (format!("{PEER_TLS} --initial-advertise-peer-urls http://h:2380"), "is plaintext, but"),
+        (format!("{PEER_TLS},http://127.0.0.1:2380 --initial-advertise-peer-urls https://h:1"), "would accept plaintext"),
+        (format!("{PEER_TLS},http://127.0.0.1:1 --initial-advertise-peer-urls https://h:1"), "would accept plaintext"),
         (format!("{PEER_TLS} --listen-admin 127.0.0.1:1"), "--listen-admin would be plaintext"),
         (
             format!("{PEER_TLS} --peer-cert-allowed-cn a --peer-cert-allowed-hostname b"),

@@ -172,6 +172,31 @@ pub(super) fn drop_unserved_suites(raw: &mut Raw) -> Result<(), UsageError> {
     Ok(())
 }
 
+/// Rejects a plaintext peer listener on the port of an `https://` peer URL.
+pub(super) fn peer_ports_differ(listened: &str, advertised: &[String]) -> Result<(), UsageError> {
+    let listened = urls::list("listen-peer-urls", listened)?;
+    let port = |url: &str| {
+        url.rsplit(':')
+            .next()
+            .map(str::to_owned)
+            .filter(|it| it != "0")
+    };
+    for secure in listened
+        .iter()
+        .chain(advertised)
+        .filter(|it| urls::is_secure(it))
+    {
+        let mut plain = listened.iter().filter(|it| !urls::is_secure(it));
+        if let Some(url) = plain.find(|it| port(it).is_some() && port(it) == port(secure)) {
+            return refuse(format!(
+                "--listen-peer-urls \"{url}\" would accept plaintext on the port of \"{secure}\"; \
+                 use another port"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Rejects peer URLs with a scheme that this member cannot use.
 pub(super) fn peer_urls_agree<'a>(
     flag: &str,

@@ -310,14 +310,18 @@ impl Link {
             Err(failure) if has_others && !failure.is_from_the_peer() => failure,
             result => return result,
         };
-        let moved = self.connect(self.route_to(&advertised, &advertised), None);
+        // A peer cannot ask for plaintext while its stored URL requires TLS.
+        let requires_tls = urls.iter().any(|url| url.starts_with("https://"));
+        let confirmed = if requires_tls { &[][..] } else { &advertised };
+        let moved = self.connect(self.route_to(&advertised, confirmed), None);
         match moved {
             Ok(_) => tracing::warn!(
                 peer = %format_args!("{:x}", self.peer),
                 stored = ?urls,
                 ?advertised,
                 "a peer is reachable only at the URLs that it advertises. Store them with `member \
-                 update`"
+                 update {:x}`",
+                self.peer
             ),
             // Another member listens there, so it is not tried again.
             Err(ConnectError::Refused(HelloRefusal::OtherMember | HelloRefusal::OtherCluster)) => {
