@@ -74,11 +74,18 @@ fn a_running_cluster_reports_every_metric_that_dashboards_and_alerts_read() {
     });
     let admin = Admin::enable(cluster.endpoint(0)).unwrap();
     admin.add_keyspace("shop", json!({})).unwrap();
+    let alarm = json!({"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"});
+    admin.call("maintenance/alarm", &alarm).unwrap();
     let mut missing = BTreeSet::new();
     wait_for("the leader to hear from its peers", || {
         let reported = reported(&cluster);
         missing = wanted.difference(&reported).cloned().collect();
-        reported.contains("quorate_raft_peer_matched_index")
+        [
+            "quorate_raft_peer_matched_index",
+            "etcd_debugging_server_alarms",
+        ]
+        .iter()
+        .all(|name| reported.contains(*name))
     });
     assert!(missing.is_empty(), "no member reports {missing:?}");
 }

@@ -139,6 +139,10 @@ impl Leases {
         ids.flat_map(move |ids| ids.range(from..)).copied()
     }
 
+    pub(super) fn count(&self) -> u64 {
+        self.leases.len() as u64
+    }
+
     pub(super) fn count_owned(&self, owner: u64) -> u64 {
         self.by_owner.get(&owner).map_or(0, |ids| ids.len() as u64)
     }

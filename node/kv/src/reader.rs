@@ -110,6 +110,11 @@ impl Reader {
         state.leases.visible(id, self.keyspace.as_deref())
     }
 
+    /// Returns the number of leases in the store.
+    pub fn leases_total(&self) -> u64 {
+        self.shared.state.read().leases.count()
+    }
+
     /// Returns all leases, ordered by ID.
     pub fn leases(&self) -> Vec<(LeaseId, Lease)> {
         let leases = &self.shared.state.read().leases;

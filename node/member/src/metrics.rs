@@ -7,6 +7,7 @@
 //! time instead of on every change. This module does not know where the values come from or how
 //! they are scraped.
 
+use crate::core::ElectionCause;
 use family::gauge_vec;
 use prometheus::{Histogram, IntCounter, Registry, TextEncoder};
 use quorate_api::limits::ETCD_VERSION;
@@ -74,6 +75,8 @@ families! {
             "Messages sent to clients.";
         grpc_handling: histogram_vec "grpc_server_handling_seconds" ["grpc_type", "grpc_service", "grpc_method"] {0.005, 2.0, 12}
             "Duration of gRPC calls. Recorded only with --metrics=extensive.";
+        keyspace_rejections: counter_vec "quorate_server_keyspace_rejections_total" ["grpc_service", "grpc_method"]
+            "Calls that were rejected because of their keyspace's limits, suspension or location. They are not server errors.";
         pub hash_duration: histogram "etcd_mvcc_hash_duration_seconds" {0.01, 2.0, 15}
             "Time to hash the entire revision log.";
         pub range_duration: histogram_vec "etcd_server_range_duration_seconds" ["success"] {0.0001, 2.0, 20}
@@ -225,6 +228,12 @@ families! {
             "Last log index known to be durable on each peer. Reported by the leader.";
         pub members: gauge_vec "quorate_members" ["role"]
             "Members by role.";
+        pub member_info: gauge_vec "quorate_member_info" ["peer", "name"]
+            "1 for each member of the cluster, with its ID in hexadecimal and its name.";
+        pub shortage: gauge_vec "quorate_server_shortage" ["resource"]
+            "1 while this member rejects writes because its quota, volume or memory is full.";
+        pub leases: gauge "quorate_leases"
+            "Number of leases that currently exist.";
         pub incarnation: gauge "quorate_incarnation"
             "Incarnation number, which increases each time the node starts.";
     }
@@ -242,6 +251,10 @@ pub struct MethodMetrics {
     pub sent: IntCounter,
     /// Call duration in seconds, or `None` if the method is not timed.
     pub handling: Option<Histogram>,
+    /// Number of failed calls whose cause is the caller's keyspace.
+    pub keyspace_rejections: IntCounter,
+    /// Number of calls that were rejected because of overload. All methods share it.
+    pub overloaded: IntCounter,
 }
 
 /// The `etcd_server_request_duration_seconds` series of one request type.
@@ -269,6 +282,9 @@ impl Default for Metrics {
     fn default() -> Self {
         let registry = Registry::new();
         let member = MemberMetrics::new(&registry);
+        for cause in ElectionCause::ALL {
+            member.elections_won.with_label_values(&[cause.label()]);
+        }
         let storage = StorageMetrics::new(&registry);
         let network = NetworkMetrics::new(&registry);
         let server = ServerMetrics::new(&registry);
@@ -308,10 +324,16 @@ impl Default for Metrics {
 impl Metrics {
     /// Everything in Prometheus' text format. The caller has filled in the pictures of the state.
     pub fn render(&self) -> String {
+        self.render_without(&[])
+    }
+
+    /// Like [`Metrics::render`], but omits the families with these names.
+    pub fn render_without(&self, names: &[&str]) -> String {
         self.process.refresh();
-        let mut text = String::new();
+        let (mut text, mut families) = (String::new(), self.registry.gather());
+        families.retain(|family| !names.contains(&family.name()));
         TextEncoder::new()
-            .encode_utf8(&self.registry.gather(), &mut text)
+            .encode_utf8(&families, &mut text)
             .expect("writing to memory cannot fail");
         text
     }
@@ -331,6 +353,8 @@ impl ServerMetrics {
             received: self.grpc_received.with_label_values(&rpc),
             sent: self.grpc_sent.with_label_values(&rpc),
             handling: is_timed.then(|| self.grpc_handling.with_label_values(&rpc)),
+            keyspace_rejections: self.keyspace_rejections.with_label_values(&rpc[1..]),
+            overloaded: self.refused_overload.clone(),
         }
     }
 

@@ -20,6 +20,7 @@
 
 mod conn;
 mod context;
+mod counting;
 pub(crate) mod grpc;
 mod http;
 mod percent;
@@ -195,6 +196,8 @@ impl Worker {
             });
             let (context, stop) = (Arc::clone(&self.context), self.shutdown.clone());
             tasks.spawn(async move { stop.run_until_cancelled(context.follow_shedding()).await });
+            let (service, stop) = (Arc::clone(&self.context.service), self.shutdown.clone());
+            tasks.spawn(async move { stop.run_until_cancelled(service.record_samples()).await });
             for listener in acceptor.listeners.clients {
                 let (context, permits) = (Arc::clone(&self.context), Arc::clone(&acceptor.permits));
                 let (workers, stop) = (acceptor.workers.clone(), self.shutdown.clone());

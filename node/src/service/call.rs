@@ -5,6 +5,7 @@ use super::errors::{self, Status};
 use super::keyspace::{Tenant, Tenants};
 use super::overload::Admission;
 use super::response::Lists;
+use super::samples::Points;
 use super::space::growth_bytes_max;
 use super::timers::Timers;
 use super::watch::hub::Hub;
@@ -145,6 +146,9 @@ pub struct Service {
     /// Whether the thread of `keyspace/departures.rs` runs.
     pub(super) follows_departures: AtomicBool,
     pub(super) timers: Timers,
+    pub(super) points: Mutex<Points>,
+    /// Held while the gauges are set and rendered.
+    pub(super) rendering: Mutex<()>,
     pub(super) briefing: Mutex<Option<Briefing>>,
     /// It has caught up since its start, or has waited long enough for that.
     pub(super) is_awake: AtomicBool,
@@ -182,6 +186,8 @@ impl Service {
             tenants: Mutex::default(),
             follows_departures: AtomicBool::new(false),
             briefing: Mutex::default(),
+            points: Mutex::default(),
+            rendering: Mutex::default(),
             is_awake: AtomicBool::new(false),
             has_caught_up: AtomicBool::new(false),
             timers: Timers::new(&metrics.server),

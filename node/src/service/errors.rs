@@ -11,6 +11,7 @@ use quorate_kv::auth::AuthError;
 use quorate_kv::keyspace::KeyspaceError;
 use quorate_member::{AdminError, RequestError};
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// The kind of a refusal, numbered as in gRPC and in etcd's JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,6 +200,27 @@ pub const NOT_CAUGHT_UP: Status = Status::fixed(
     Code::Unavailable,
     "quorate: this member has not reached a quorum since it started; try again, or use another endpoint",
 );
+
+/// A keyspace's limits must give etcd's errors, and [`Status`] has no room for their cause. They
+/// therefore use these copies of the texts, and [`is_keyspace_rejection`] compares the addresses.
+static KEYSPACE_LIMITS: LazyLock<[String; 2]> =
+    LazyLock::new(|| [NO_SPACE, TOO_MANY_REQUESTS].map(|it| it.message.into_owned()));
+
+/// Returns [`NO_SPACE`] for a keyspace that has reached its quota.
+pub(super) fn keyspace_full() -> Status {
+    Status::fixed(NO_SPACE.code, &KEYSPACE_LIMITS[0])
+}
+
+/// Returns [`TOO_MANY_REQUESTS`] for a keyspace that has reached a rate limit.
+pub(super) fn keyspace_throttled() -> Status {
+    Status::fixed(TOO_MANY_REQUESTS.code, &KEYSPACE_LIMITS[1])
+}
+
+/// Returns whether the cause of an error is the caller's keyspace, and not the server.
+pub(crate) fn is_keyspace_rejection(status: &Status) -> bool {
+    let is_limit = |text: &String| std::ptr::eq(text.as_str(), &*status.message);
+    KEYSPACE_LIMITS.iter().any(is_limit) || *status == KEYSPACE_SUSPENDED
+}
 
 /// Clients retry on this code, so they come back when the keyspace is resumed.
 pub const KEYSPACE_SUSPENDED: Status = Status::fixed(

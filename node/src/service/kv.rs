@@ -146,6 +146,7 @@ async fn write_put(
     let service = &call.client.service;
     count_put(service, &put);
     let admitted = scope.admit_write(service, quota::put_cost(&put)).await;
+    stopwatch.resume_after(scope);
     if admitted.is_err() {
         // A full partition must not hide that the key belongs to another one.
         scope.check_owned(&Interval::Key(put.key.clone()))?;
@@ -199,7 +200,9 @@ async fn write_txn(
 ) -> Result<(Revision, TxnResult), Status> {
     let service = &call.client.service;
     let cost_bytes = quota::txn_cost(&txn);
-    let _pending = scope.admit_write(service, cost_bytes).await?;
+    let admitted = scope.admit_write(service, cost_bytes).await;
+    stopwatch.resume_after(scope);
+    let _pending = admitted?;
     service.check_quota(cost_bytes).await?;
     validate::txn(&txn, service.config.max_txn_ops)?;
     scope.inbound(&mut txn);

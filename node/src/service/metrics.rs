@@ -2,13 +2,39 @@
 
 use super::call::Service;
 use super::maintenance::Standing;
-use quorate_member::Role;
+use super::space::Shortage;
+use quorate_member::metrics::ServerMetrics;
+use quorate_member::{MemberStatus, Role};
+
+/// A member omits these until it has opened its state. A zero would look like a loss of data, and
+/// the step from it like a burst of writes.
+const OF_THE_STATE: [&str; 16] = [
+    "etcd_debugging_auth_revision",
+    "etcd_debugging_mvcc_compact_revision",
+    "etcd_debugging_mvcc_current_revision",
+    "etcd_debugging_mvcc_keys_total",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_server_is_learner",
+    "etcd_server_proposals_applied_total",
+    "etcd_server_proposals_committed_total",
+    "quorate_feature_level",
+    "quorate_leases",
+    "quorate_members",
+    "quorate_memory_state_bytes",
+    "quorate_raft_durable_index",
+    "quorate_raft_last_index",
+    "quorate_raft_term",
+];
 
 impl Service {
     /// Refreshes the state gauges and returns all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> String {
+        // One scrape must not render the series that another has just removed.
+        let _rendering = self.rendering.lock();
         let standing = self.standing();
         picture(self, &standing);
+        membership(&self.metrics.server, &standing.member);
         volume(self);
         let backups = &self.config.backups;
         backups.archiver.iter().for_each(|it| it.update_metrics());
@@ -34,6 +60,17 @@ impl Service {
                 .with_label_values(&[name, stage])
                 .set(is_on.into());
         }
+        let full = standing.shortage.map(|shortage| match shortage {
+            Shortage::Quota { .. } => "quota",
+            Shortage::Disk { .. } => "volume",
+            Shortage::Memory(_) => "memory",
+        });
+        for resource in ["quota", "volume", "memory"] {
+            let is_full = full == Some(resource);
+            of.shortage
+                .with_label_values(&[resource])
+                .set(is_full.into());
+        }
         of.alarms.reset();
         for alarm in self.alarms() {
             of.alarms
@@ -43,6 +80,7 @@ impl Service {
         if let Some(reader) = self.handle.reader() {
             of.auth_revision.set(signed(reader.auth().status.revision));
             of.memory_state_bytes.set(signed(reader.memory().bytes));
+            of.leases.set(signed(reader.leases_total()));
             self.update_keyspace_metrics(&reader);
         }
         let gauges = [
@@ -54,7 +92,10 @@ impl Service {
         for (gauge, count) in gauges.into_iter().zip(self.hub.lock().counts()) {
             gauge.set(signed(count as u64));
         }
-        self.metrics.render()
+        match standing.stored.is_some() && standing.member.applied > 0 {
+            true => self.metrics.render(),
+            false => self.metrics.render_without(&OF_THE_STATE),
+        }
     }
 }
 
@@ -99,28 +140,6 @@ fn picture(service: &Service, standing: &Standing) {
             .with_label_values(&[role.as_str()])
             .set(i64::from(role == member.role));
     }
-    // Series of members that are gone must end.
-    metrics.raft_peer_matched.reset();
-    for peer in &member.peers {
-        if let Some(matched) = peer.matched {
-            let id = hex(peer.id);
-            metrics
-                .raft_peer_matched
-                .with_label_values(&[&id])
-                .set(signed(matched));
-        }
-    }
-    let learners = member.members.iter().filter(|member| member.learner);
-    let learners = learners.count() as u64;
-    let voters = member.members.len() as u64 - learners;
-    metrics
-        .members
-        .with_label_values(&["voter"])
-        .set(signed(voters));
-    metrics
-        .members
-        .with_label_values(&["learner"])
-        .set(signed(learners));
     if member.member_id != 0 {
         service.metrics.network.know(&hex(member.member_id));
         metrics
@@ -136,6 +155,39 @@ fn picture(service: &Service, standing: &Standing) {
         metrics.current_revision.set(stored.revision.0);
         metrics.compact_revision.set(stored.compact_revision.0);
     }
+}
+
+fn membership(metrics: &ServerMetrics, member: &MemberStatus) {
+    // Series of members that are gone must end.
+    metrics.raft_peer_matched.reset();
+    for peer in &member.peers {
+        if let Some(matched) = peer.matched {
+            let id = hex(peer.id);
+            metrics
+                .raft_peer_matched
+                .with_label_values(&[&id])
+                .set(signed(matched));
+        }
+    }
+    metrics.member_info.reset();
+    for known in member.members.iter() {
+        let id = hex(known.id);
+        // A member has no name until its first start.
+        let name = Some(&*known.name).filter(|it| !it.is_empty());
+        let labels = [&*id, name.unwrap_or(&id)];
+        metrics.member_info.with_label_values(&labels).set(1);
+    }
+    let learners = member.members.iter().filter(|member| member.learner);
+    let learners = learners.count() as u64;
+    let voters = member.members.len() as u64 - learners;
+    metrics
+        .members
+        .with_label_values(&["voter"])
+        .set(signed(voters));
+    metrics
+        .members
+        .with_label_values(&["learner"])
+        .set(signed(learners));
 }
 
 fn hex(id: u64) -> String {

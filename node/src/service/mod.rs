@@ -43,6 +43,7 @@ mod overload;
 mod permissions;
 mod range_stream;
 mod response;
+mod samples;
 mod snapshot;
 mod space;
 mod startup;

@@ -2,7 +2,9 @@
 
 use super::call::Client;
 use super::errors::Status;
+use super::keyspace::Scope;
 use bytes::Bytes;
+use prometheus::core::Metric as _;
 use quorate_base::env::locks::Mutex;
 use quorate_kv::Caller;
 use quorate_member::metrics::{RequestTimer, ServerMetrics};
@@ -60,6 +62,9 @@ const NAMES: [&str; 8] = [
     "LeaseRevoke",
 ];
 
+/// For each upper bound in seconds, the number of requests that took at most that long.
+pub(super) type Buckets = Vec<(f64, u64)>;
+
 pub(super) struct Timers {
     requests: [RequestTimer; NAMES.len()],
     ranges: RequestTimer,
@@ -78,6 +83,24 @@ impl Timers {
             quiet_until_ms: AtomicU64::new(0),
             slow: Mutex::default(),
         }
+    }
+
+    /// Returns the latencies of all reads and of all writes, whether they have succeeded or not.
+    pub(super) fn reads_and_writes(&self) -> [Buckets; 2] {
+        let mut sums = [Buckets::new(), Buckets::new()];
+        let reads = [Timed::Range as usize, Timed::ReadonlyTxn as usize];
+        for (kind, timer) in self.requests.iter().enumerate() {
+            let sum = &mut sums[usize::from(!reads.contains(&kind))];
+            for metric in [timer.success.metric(), timer.failure.metric()] {
+                let histogram = metric.get_histogram();
+                let finite = histogram.get_bucket().iter();
+                let finite = finite.map(|it| (it.upper_bound(), it.cumulative_count()));
+                let all = finite.chain([(f64::INFINITY, histogram.get_sample_count())]);
+                let so_far = sum.iter().map(|it| it.1).chain(std::iter::repeat(0));
+                *sum = Vec::from_iter(all.zip(so_far).map(|(it, more)| (it.0, it.1 + more)));
+            }
+        }
+        sums
     }
 
     /// The newest first.
@@ -117,6 +140,13 @@ impl<'a> Stopwatch<'a> {
         let now_ns = self.client.service.clock.monotonic_ns();
         self.phases_ns[self.phase as usize] += now_ns.saturating_sub(self.since_ns);
         (self.phase, self.since_ns) = (phase, now_ns);
+    }
+
+    /// Leaves out the time that a keyspace's rate limit has taken. The server was not slow.
+    pub(super) fn resume_after(&mut self, scope: &Scope) {
+        if scope.keyspace().is_some() {
+            self.since_ns = self.client.service.clock.monotonic_ns();
+        }
     }
 
     /// Notes that the request has got this answer.

@@ -47,6 +47,7 @@ pub struct Counts {
     pub leases_ended: u64,
     pub leases_expired: u64,
     pub campaigns: u64,
+    pub election_won: Option<super::ElectionCause>,
     pub sent: u64,
     pub received: u64,
     pub dropped: u64,

@@ -11,13 +11,34 @@
 //! Safety does not depend on this module, because Raft allows an election at any time.
 
 use crate::core::{Core, TICKS_PER_HEARTBEAT};
-use quorate_raft::{Envelope, MemberId, Message, RoleKind, Term, mark};
+use quorate_raft::{Envelope, MemberId, Message, RoleChange, RoleKind, Term, mark};
 
 /// The turns of two followers are 10 ms apart with the default heartbeat interval.
 const TURNS_PER_HEARTBEAT: u64 = 10;
 /// A campaign needs two round trips and two syncs. It gets this long before the next one starts,
 /// and twice as long each time after that.
 const PATIENCE_HEARTBEATS: u64 = 2;
+
+/// Why a member has started an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionCause {
+    LeaderExit,
+    Timeout,
+    Request,
+}
+
+impl ElectionCause {
+    pub const ALL: [Self; 3] = [Self::LeaderExit, Self::Timeout, Self::Request];
+
+    /// Returns its name in metrics.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::LeaderExit => "leader_exit",
+            Self::Timeout => "timeout",
+            Self::Request => "request",
+        }
+    }
+}
 
 /// When this member campaigns. It exists from the loss of a leader until the next one is known.
 pub struct Failover {
@@ -128,6 +149,21 @@ impl Core {
             mark!("failover: yields to another candidate", is_asking);
             self.raft.withdraw(&mut self.out);
             failover.postpone(now_us);
+        }
+    }
+
+    /// Counts the start of an election, and its success by the cause of that start.
+    pub(super) fn count_election(&mut self, role: RoleKind, why: RoleChange) {
+        self.election_cause = match why {
+            RoleChange::ElectionTimeout => ElectionCause::Timeout,
+            RoleChange::CampaignRequested if self.failover.is_some() => ElectionCause::LeaderExit,
+            RoleChange::CampaignRequested => ElectionCause::Request,
+            _ => self.election_cause,
+        };
+        match role {
+            RoleKind::PreCandidate => self.counts.campaigns += 1,
+            RoleKind::Leader => self.counts.election_won = Some(self.election_cause),
+            _ => {}
         }
     }
 

@@ -59,6 +59,7 @@ use crate::core::calls::Calls;
 use crate::core::comparison::Comparison;
 use crate::core::duties::OwnProposals;
 use crate::core::effects::{Counts, Effects};
+pub use crate::core::failover::ElectionCause;
 use crate::core::failover::Failover;
 use crate::core::feature_level::FeatureLevels;
 use crate::core::history::Healing;
@@ -160,6 +161,8 @@ pub struct Core {
     connected: BTreeMap<u64, u64>,
     leader: LeaderTracker,
     failover: Option<Failover>,
+    /// Why this member has started its latest election.
+    election_cause: ElectionCause,
     filter: MessageFilter,
     refusals: Refusals,
     comparison: Comparison,
@@ -211,6 +214,7 @@ impl Core {
             connected: BTreeMap::new(),
             leader: LeaderTracker::default(),
             failover: None,
+            election_cause: ElectionCause::Request,
             filter: MessageFilter::default(),
             refusals: Refusals::new(),
             comparison: Comparison::new(config.comparison.is_on()),

@@ -101,9 +101,7 @@ impl Core {
                 why,
             } => {
                 tracing::info!(?from, ?to, %term, ?why, "role changed");
-                if *to == RoleKind::PreCandidate {
-                    self.counts.campaigns += 1;
-                }
+                self.count_election(*to, *why);
                 if *from == RoleKind::Leader {
                     self.refuse_calls_of_lost_leadership();
                 }

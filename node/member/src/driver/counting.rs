@@ -71,6 +71,10 @@ impl Driver {
         if counts.reads > 0 {
             member.read_batch.observe(counts.reads as f64);
         }
+        if let Some(cause) = counts.election_won {
+            let won = &member.elections_won;
+            won.with_label_values(&[cause.label()]).inc();
+        }
         for why in counts.promotes_refused {
             let refused = &member.learner_promote_failures;
             refused.with_label_values(&[why]).inc();

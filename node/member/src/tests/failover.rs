@@ -56,6 +56,9 @@ fn a21_a_killed_leader_is_replaced_without_an_election_timeout() {
         let revisions = Vec::from_iter(cluster.stop_writer(writer).into_iter().map(|it| it.1));
         let expected = Vec::from_iter((2..).take(revisions.len()));
         assert_eq!(revisions, expected, "every write is applied exactly once");
+        let fast = r#"quorate_raft_elections_won_total{cause="leader_exit"}"#;
+        let won = (0..voters).map(|slot| cluster.series(slot, fast));
+        assert!(won.sum::<f64>() >= 1.0, "the failover is counted as fast");
     }
 }
 

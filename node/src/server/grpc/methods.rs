@@ -5,6 +5,7 @@
 use crate::service::{Code, Status};
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use quorate_member::metrics::{MethodMetrics, ServerMetrics};
+use std::sync::Arc;
 use std::sync::LazyLock;
 
 pub static DESCRIPTORS: LazyLock<DescriptorPool> =
@@ -242,7 +243,7 @@ pub struct Method {
     pub gateway: &'static str,
     pub kind: Kind,
     pub rpc: Rpc,
-    pub counters: MethodMetrics,
+    pub counters: Arc<MethodMetrics>,
 }
 
 pub struct Methods {
@@ -263,7 +264,7 @@ impl Methods {
                 gateway,
                 kind,
                 rpc,
-                counters: metrics.method(label, service, name, are_timed),
+                counters: Arc::new(metrics.method(label, service, name, are_timed)),
             }
         };
         Self {

@@ -30,9 +30,10 @@ pub mod watch_wire;
 
 use crate::server::conn::connection::Connection;
 use crate::server::conn::read_ahead::read_ahead;
+use crate::server::counting::Counted;
 use crate::server::pieces::{self, Answer, Shape};
 use crate::service::budget::{SMALL_BYTES, Transfer};
-use crate::service::{ApiVersion, Code, Status, Terms, errors};
+use crate::service::{ApiVersion, Code, Status, Terms};
 use bytes::Bytes;
 use frame::{
     Message, messages, read_message, read_messages, send, send_patiently, trailers, trailers_ok,
@@ -74,9 +75,7 @@ pub async fn serve(
     let Some(method) = context.methods.find(path) else {
         return refuse(&mut respond, &unknown(path));
     };
-    method.counters.started.inc();
-    let _timer = method.counters.handling.as_ref().map(|it| it.start_timer());
-    let handled = Handled(method, Code::Cancelled);
+    let counted = Counted::start(&*method.counters);
     let spans = context.spans.as_ref();
     let mut span = spans.and_then(|it| it.begin(path, &head.headers, context.service.unix_ms()));
     let ended = match method.kind {
@@ -93,7 +92,7 @@ pub async fn serve(
         }
         _ if method.rpc == Rpc::Reflection => {
             let code = Box::pin(reflection::serve(connection, head, body, respond)).await;
-            return handled.with(code);
+            return counted.end(code);
         }
         _ => {
             Box::pin(streamed(
@@ -106,32 +105,15 @@ pub async fn serve(
             .await
         }
     };
-    let code = ended.unwrap_or_else(|status| {
-        if status == errors::TOO_MANY_REQUESTS {
-            context.metrics.server.refused_overload.inc();
-        }
-        refuse(&mut respond, &status);
-        status.code
-    });
     if let Some((spans, span)) = spans.zip(span) {
-        spans.end(span, code);
+        spans.end(span, *ended.as_ref().unwrap_or_else(|status| &status.code));
     }
-    handled.with(code);
-}
-
-/// Counts a call when it ends, also with its connection: dashboards take started less handled for
-/// the streams that are open.
-struct Handled<'a>(&'a Method, Code);
-
-impl Handled<'_> {
-    fn with(mut self, code: Code) {
-        self.1 = code;
-    }
-}
-
-impl Drop for Handled<'_> {
-    fn drop(&mut self) {
-        self.0.counters.handled[self.1 as usize].inc();
+    match ended {
+        Ok(code) => counted.end(code),
+        Err(status) => {
+            refuse(&mut respond, &status);
+            counted.fail(&status);
+        }
     }
 }
 

@@ -6,8 +6,9 @@
 //! Must not know: what the page shows.
 
 use super::gateway;
+use super::info;
 use super::origin;
-use super::query::get;
+use super::query::{get, number, query};
 use super::reply::{self, Payload, Problem};
 use crate::config::Console;
 use crate::server::conn::connection::Connection;
@@ -83,6 +84,14 @@ pub async fn answer(
     }
     let response = get(head, || match FILES.iter().find(|file| file.path == path) {
         Some(file) => Ok(file.response(head)),
+        // Like `/status` and `/metrics`, which show the same, these need no login.
+        None if path == "/console/status" => Ok(info::status(context)),
+        None if path == "/console/samples" => {
+            let after = query(head)?.into_iter().find(|(name, _)| name == "after");
+            let after_ms = after.map_or(Ok(0), |it| number(&it.0, &it.1, 0, i64::MAX))?;
+            let samples = context.service.samples(after_ms.cast_unsigned());
+            Ok(reply::json(StatusCode::OK, &samples))
+        }
         None if path == "/console" => {
             let mut response = reply::text(StatusCode::PERMANENT_REDIRECT, "");
             let location = HeaderValue::from_static("console/");

@@ -9,6 +9,7 @@ use super::reply::{self, Payload};
 use super::websocket;
 use crate::server::conn::connection::{Connection, READ_ONLY};
 use crate::server::conn::receive::{Pieces, receive, split};
+use crate::server::counting::Counted;
 use crate::server::grpc;
 use crate::server::grpc::frame::Message;
 use crate::server::grpc::methods::{DESCRIPTORS, Kind, Method};
@@ -48,7 +49,10 @@ pub async fn answer(
         Some(_) if head.method != http::Method::POST => {
             Err(Status::new(Code::Unimplemented, "Method Not Allowed"))
         }
-        Some(method) if method.kind == Kind::Unary => unary(connection, method, head, body).await,
+        Some(method) if method.kind == Kind::Unary => {
+            let counted = Counted::start(&*method.counters);
+            counted.settle(unary(connection, method, head, body).await)
+        }
         Some(method) => match streamed(connection, method, head, body).await {
             Ok(payload) => Ok(payload),
             Err(status) => {
@@ -81,8 +85,13 @@ async fn unary(
         bytes: from_json(described.input(), &json)?,
         held: Some(held),
     };
+    let metrics = &connection.context.metrics.server;
+    method.counters.received.inc();
+    (metrics.client_received_bytes).inc_by(message.bytes.len() as u64);
     let answer = grpc::call(connection, method.rpc, metadata(&head.headers), message).await?;
     let (output, bytes) = (described.output(), answer.frames.len());
+    method.counters.sent.inc();
+    metrics.client_sent_bytes.inc_by(bytes as u64);
     if answer.is_outline() {
         let pieces = in_pieces(&connection.client, &output, answer, ["", ""])?;
         return Ok(Payload::until_error(pieces, error_line));
@@ -157,8 +166,21 @@ pub async fn upgraded(connection: &Connection, head: &request::Parts) -> Option<
     websocket::serve(head, call).await
 }
 
-/// Makes a call that is a stream, of JSON that comes in any pieces.
+/// Makes and counts a call that is a stream, of JSON that comes in any pieces.
 async fn lines<E: Display + Send + 'static>(
+    connection: &Connection,
+    method: &Method,
+    metadata: HeaderMap,
+    pieces: impl Stream<Item = Result<Bytes, E>> + Unpin + Send + 'static,
+) -> Result<pieces::Pieces, Status> {
+    let counted = Counted::start(Arc::clone(&method.counters));
+    match open(connection, method, metadata, pieces).await {
+        Ok(lines) => Ok(counted.follow(lines)),
+        failed => counted.settle(failed),
+    }
+}
+
+async fn open<E: Display + Send + 'static>(
     connection: &Connection,
     method: &Method,
     metadata: HeaderMap,

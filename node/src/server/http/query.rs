@@ -77,5 +77,6 @@ pub fn wrong_method(head: &request::Parts, allow: &'static str) -> Problem {
         message: format!("{} is not supported on {}", head.method, head.uri.path()),
         remedy: format!("Use one of: {allow}."),
         allow: Some(allow),
+        cause: None,
     }
 }

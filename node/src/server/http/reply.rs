@@ -63,6 +63,8 @@ pub struct Problem {
     pub remedy: String,
     /// The methods that would be allowed, for a wrong one.
     pub allow: Option<&'static str>,
+    /// The error of the call, unless the HTTP layer itself has found the problem.
+    pub cause: Option<Status>,
 }
 
 #[derive(Serialize)]
@@ -80,6 +82,7 @@ impl Problem {
             message: message.into(),
             remedy: remedy.into(),
             allow: None,
+            cause: None,
         }
     }
 
@@ -204,9 +207,10 @@ impl From<Status> for Problem {
         Self {
             status: http,
             code: status.code,
-            message: status.message.into_owned(),
+            message: status.message.to_string(),
             remedy: remedy.to_owned(),
             allow: None,
+            cause: Some(status),
         }
     }
 }

@@ -16,6 +16,7 @@ use super::reply::{self, KeyValueJson, Payload, Problem, textual};
 use super::sse;
 use crate::server::conn::connection::{Connection, Surface, collect};
 use crate::server::conn::receive::{Pieces, Unreceived};
+use crate::server::counting::Counted;
 use crate::server::{percent, pieces};
 use crate::service::{Call, Client, Code, Piece, Probe, Status, Terms, errors};
 use bytes::Bytes;
@@ -25,8 +26,9 @@ use quorate_kv::{
     Compare, CompareResult, CompareTarget, DeleteRange, Interval, LeaseId, Put, RangeRequest,
     Revision, Txn, TxnOp, TxnOpResult,
 };
+use quorate_member::metrics::MethodMetrics;
 use serde::{Deserialize, Serialize};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// Keys in one list, unless `limit` asks for fewer or more.
 const LIST_DEFAULT: i64 = 1_000;
@@ -69,7 +71,15 @@ pub async fn answer(
         Ok(()) if head.method == Method::OPTIONS && hosts.listed_origin(head).is_some() => {
             ("preflight", Ok(Response::new(Payload::Whole(Bytes::new()))))
         }
-        Ok(()) => routed(connection, head, body).await,
+        Ok(()) => {
+            let method = counted_as(head).and_then(|path| context.methods.find(path));
+            let counted = method.map(|it| Counted::start(Arc::clone(&it.counters)));
+            let (route, answer) = routed(connection, head, body).await;
+            match counted {
+                Some(counted) => (route, count(counted, answer)),
+                None => (route, answer),
+            }
+        }
         Err(problem) => ("refused", Err(problem)),
     };
     let mut response = answer.unwrap_or_else(|problem| problem.answering(head).map(Payload::Whole));
@@ -82,6 +92,44 @@ pub async fn answer(
         .with_label_values(&[route, status.as_str()])
         .inc();
     response
+}
+
+/// Returns the gRPC method that does the same as a plain route.
+fn counted_as(head: &request::Parts) -> Option<&'static str> {
+    match (head.uri.path().split('/').nth(1)?, &head.method) {
+        ("key", &Method::GET) => Some("/etcdserverpb.KV/Range"),
+        ("key", &Method::PUT) => Some("/etcdserverpb.KV/Put"),
+        ("key", &Method::DELETE) => Some("/etcdserverpb.KV/DeleteRange"),
+        ("watch", &Method::GET) => Some("/etcdserverpb.Watch/Watch"),
+        ("children", &Method::GET) => Some("/quorate.inspect.v1.Inspect/Children"),
+        ("history", &Method::GET) => Some("/quorate.history.v1.History/Changes"),
+        _ => None,
+    }
+}
+
+fn count(
+    counted: Counted<Arc<MethodMetrics>>,
+    answer: Result<Response<Payload>, Problem>,
+) -> Result<Response<Payload>, Problem> {
+    let problem = match answer {
+        Ok(response) => {
+            return Ok(response.map(|payload| match payload {
+                Payload::Endless(pieces) => Payload::Endless(counted.follow(pieces)),
+                whole => {
+                    counted.end(Code::Ok);
+                    whole
+                }
+            }));
+        }
+        Err(problem) => problem,
+    };
+    match (&problem.cause, problem.status) {
+        (Some(status), _) => counted.fail(status),
+        // In gRPC, a missing key and a failed comparison are results.
+        (None, StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED) => counted.end(Code::Ok),
+        (None, _) => counted.end(problem.code),
+    }
+    Err(problem)
 }
 
 fn admit(connection: &Connection, head: &request::Parts) -> Result<(), Problem> {

@@ -684,3 +684,49 @@ async fn a_member_with_a_damaged_log_is_not_ready() {
             .contains(&quorate_member::RequestError::Repairing.to_string())
     );
 }
+
+/// Returns the sum of the series that start with `name` and contain all `labels`.
+async fn metric(served: &Served, name: &str, labels: &[&str]) -> Option<f64> {
+    let text = get(served, "/metrics").await.body;
+    let lines = text.lines().filter(|line| line.starts_with(name));
+    let lines = lines.filter(|line| labels.iter().all(|label| line.contains(label)));
+    let values = lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
+    values.reduce(|sum, value| sum + value)
+}
+
+#[tokio::test]
+async fn requests_over_the_gateway_and_plain_http_count_as_grpc_calls() {
+    let served = Served::joined();
+    send(&served, "POST", "/v3/kv/put", r#"{"key":"YQ=="}"#).await;
+    send(&served, "POST", "/v3/kv/put", "{}").await;
+    send(&served, "PUT", "/key/b", r#"{"value":""}"#).await;
+    send(&served, "POST", "/v3/lease/keepalive", r#"{"ID":1}"#).await;
+    get(&served, "/key/missing").await;
+    get(&served, "/key/a?revision=99").await;
+    for (method, code, expected) in [
+        ("\"Put\"", "OK", 2.0),
+        ("\"Put\"", "InvalidArgument", 1.0),
+        ("\"LeaseKeepAlive\"", "OK", 1.0),
+        ("\"Range\"", "OK", 1.0),
+        ("\"Range\"", "OutOfRange", 1.0),
+    ] {
+        let counted = metric(&served, "grpc_server_handled_total", &[method, code]).await;
+        assert_eq!(counted, Some(expected), "{method} {code}");
+    }
+    let started = metric(&served, "grpc_server_started_total", &[]).await;
+    assert_eq!(started, Some(6.0));
+}
+
+#[tokio::test]
+async fn a_member_without_a_state_exports_no_index_or_size() {
+    let (empty, joined) = (Served::unjoined(), Served::joined());
+    for name in [
+        "etcd_server_proposals_committed_total",
+        "etcd_mvcc_db_total_size_in_bytes",
+    ] {
+        assert_eq!(metric(&empty, name, &[]).await, None, "{name}");
+        assert!(metric(&joined, name, &[]).await.is_some(), "{name}");
+    }
+    let has_leader = metric(&empty, "etcd_server_has_leader", &[]).await;
+    assert_eq!(has_leader, Some(0.0));
+}

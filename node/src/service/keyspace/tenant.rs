@@ -23,6 +23,8 @@ use tokio::sync::Semaphore;
 const RESPONSE_BYTES_PER_REQUEST: u64 = 64 << 10;
 /// More requests of one keyspace do not wait to be rejected, because they occupy admission slots.
 const WAITING_MAX: usize = 1024;
+/// For this long after a limit has affected a request, the console shows that.
+const RECENT_NS: u64 = 10_000_000_000;
 
 /// The state of one keyspace on this member.
 pub(in crate::service) struct Tenant {
@@ -39,6 +41,8 @@ pub(in crate::service) struct Tenant {
     pub(super) connections: Connections,
     requests_total: IntCounter,
     throttled_total: IntCounter,
+    /// The last limit that has delayed or rejected a request, and the monotonic time of that.
+    limited: Mutex<Option<(&'static str, u64)>>,
 }
 
 /// The tenants by keyspace name.
@@ -73,13 +77,18 @@ impl Tenant {
             return Ok(());
         }
         self.throttled_total.inc();
+        self.note_limit("rate");
         let _waiting = self
             .waiting
             .try_acquire()
-            .or(Err(errors::TOO_MANY_REQUESTS))?;
+            .map_err(|_| errors::keyspace_throttled())?;
         let wait = Duration::from_nanos(turn.unwrap_or(WAIT_NS_MAX));
         self.clock.timer(wait).await;
-        turn.map(drop).ok_or(errors::TOO_MANY_REQUESTS)
+        turn.map(drop).ok_or_else(errors::keyspace_throttled)
+    }
+
+    fn note_limit(&self, limit: &'static str) {
+        *self.limited.lock() = Some((limit, self.clock.monotonic_ns()));
     }
 }
 
@@ -149,7 +158,10 @@ impl Scope {
                 service.handle.read_barrier().await?;
                 pending = reserve_quota(&*service.reader()?, keyspace, tenant, cost_bytes);
             }
-            let pending = pending.ok_or(errors::NO_SPACE)?;
+            let Some(pending) = pending else {
+                tenant.note_limit("quota");
+                return Err(errors::keyspace_full());
+            };
             let per_second = keyspace.settings.limits.write_bytes_per_second;
             tenant.pace(&tenant.written, cost_bytes, per_second).await?;
             Ok(Some(pending))
@@ -256,6 +268,7 @@ impl Service {
             connections: Connections::default(),
             requests_total: metrics.keyspace_requests.with_label_values(&label),
             throttled_total: metrics.keyspace_throttled.with_label_values(&label),
+            limited: Mutex::default(),
         });
         if let Some(earlier) = tenants.insert(Arc::clone(&keyspace.name), Arc::clone(&tenant)) {
             earlier.connections.dismiss();
@@ -275,6 +288,15 @@ impl Service {
             let _ = metrics.keyspace_requests.remove_label_values(&[&*name]);
             let _ = metrics.keyspace_throttled.remove_label_values(&[&*name]);
         }
+    }
+
+    /// Returns each keyspace that a limit has recently affected, with `quota` or `rate`.
+    pub(in crate::service) fn limited_keyspaces(&self) -> Vec<(String, &'static str)> {
+        let (now_ns, tenants) = (self.clock.monotonic_ns(), self.tenants.lock());
+        Vec::from_iter(tenants.iter().filter_map(|(name, tenant)| {
+            let (limit, at_ns) = (*tenant.limited.lock())?;
+            (now_ns < at_ns + RECENT_NS).then(|| (name.to_string(), limit))
+        }))
     }
 
     /// Sets the gauges of every keyspace, and ends the series of removed ones.
