@@ -22,12 +22,16 @@ const { outputFiles } = await build({
   bundle: true,
   minify: true,
   target: "es2023",
-  banner: { js: "/* Made by `cargo xtask console`. Contains Preact: see preact-license.txt. */" },
+  banner: {
+    js: "/* Made by `cargo xtask console`. Contains Preact and js-yaml: see their licenses. */",
+  },
   plugins: [withoutMarkup],
   write: false,
 });
-const license = await readFile("node_modules/preact/LICENSE");
-outputFiles.push({ path: "../node/console/preact-license.txt", contents: license });
+for (const name of ["preact", "js-yaml"]) {
+  const contents = await readFile(`node_modules/${name}/LICENSE`);
+  outputFiles.push({ path: `../node/console/${name}-license.txt`, contents });
+}
 
 let compressed = 0;
 for (const { path, contents } of outputFiles) {

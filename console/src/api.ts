@@ -52,6 +52,13 @@ export async function call<T>(path: string, body: object = {}, signal?: AbortSig
   return (await post(path, JSON.stringify(body), signal)).json();
 }
 
+/** Reads one of the console's own routes, which need no login. */
+export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
+  const response = await fetch(path, { signal });
+  if (!response.ok) throw new Refusal(0, (await response.json()).message);
+  return response.json();
+}
+
 export const bytes = (base64?: string): Bytes => atob(base64 ?? "");
 
 /** An empty end is none. */

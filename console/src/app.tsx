@@ -9,9 +9,10 @@ import { Keys } from "./keys";
 import { Keyspaces } from "./keyspaces";
 import { Leases, Locks } from "./leases";
 import { useChanges, useLoad, useTicks } from "./live";
+import { Login } from "./login";
 import { Members, Slow } from "./members";
 import { Overview } from "./overview";
-import { Badge, Dialog, Field, type Fields, Problem, Table, useQuestion } from "./parts";
+import { Badge, type Fields, Problem, Table, useQuestion } from "./parts";
 import { RightsContext, loadRights } from "./rights";
 import { useRoute } from "./route";
 import { Users } from "./users";
@@ -109,9 +110,8 @@ function App() {
         />
       ),
     });
-  const needsLogin =
-    isLoggedOut ||
-    (error instanceof Refusal && (error.needsLogin || error.code === PERMISSION_DENIED));
+  const isDenied = error instanceof Refusal && error.code === PERMISSION_DENIED;
+  const needsLogin = isLoggedOut || isDenied || (error instanceof Refusal && error.needsLogin);
   const pages = Object.entries(PAGES).filter(
     ([name]) => rights?.is_root || !ROOT_PAGES.includes(name),
   );
@@ -184,12 +184,7 @@ function App() {
           )
         )}
       </main>
-      {needsLogin && (
-        <Dialog title="Log in" verb="Log in" act={logIn}>
-          <Field label="User" name="name" value={rights?.user} />
-          <Field label="Password" name="password" type="password" />
-        </Dialog>
-      )}
+      {needsLogin && <Login user={rights?.user} isDenied={isDenied} logIn={logIn} />}
       {dialog}
     </>
   );

@@ -58,8 +58,6 @@ export interface Cluster {
   operator: Operator | null;
   /** The time since the operator last reported to this member. */
   operatorAgeMs: number;
-  /** In the Prometheus text format. Empty unless requested. */
-  metrics: string;
 }
 
 export type Tone = "good" | "warn" | "bad";
@@ -77,24 +75,18 @@ const RESPONSE_MS_MAX = 5000;
 const QUOTA_WARNING = 0.8;
 
 /** Times out, so that a member that hangs is not shown as healthy. */
-export async function loadCluster(signal: AbortSignal, withMetrics = false): Promise<Cluster> {
+export async function loadCluster(signal: AbortSignal): Promise<Cluster> {
   const response = await call<{
     status: string;
     operator_status?: string;
     operator_status_age_ms?: Int;
-    metrics?: string;
-  }>(
-    "inspect/overview",
-    { with_metrics: withMetrics },
-    AbortSignal.any([signal, AbortSignal.timeout(RESPONSE_MS_MAX)]),
-  );
+  }>("inspect/overview", {}, AbortSignal.any([signal, AbortSignal.timeout(RESPONSE_MS_MAX)]));
   const status: Status = JSON.parse(response.status);
   status.members.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
   return {
     status,
     operator: JSON.parse(response.operator_status ?? "null"),
     operatorAgeMs: int(response.operator_status_age_ms),
-    metrics: response.metrics ?? "",
   };
 }
 

@@ -7,10 +7,11 @@ import { Editor } from "./editor";
 import { type Int, count, counted, int, leaseId, size } from "./format";
 import { CHANGED, History } from "./history";
 import { useLoad } from "./live";
-import { Problem, useQuestion } from "./parts";
+import { Problem, Table, useQuestion } from "./parts";
 import { useRights } from "./rights";
 import { go, keysLink } from "./route";
 import { Copy, saveFile } from "./save";
+import { type Undeleted, undelete } from "./undelete";
 import { Diff, Value, comparable } from "./value";
 
 interface Props {
@@ -22,6 +23,7 @@ interface Props {
 /** Up to so many keys, a deletion can make sure that none has changed since its preview. */
 const GUARDED_MAX = 50_000;
 const PREVIEWED = 8;
+const LISTED = 50;
 
 /** Without a value, so that it is cheap to ask after each change of the store. */
 async function modRevision(key: Bytes, revision: number, signal: AbortSignal) {
@@ -115,8 +117,9 @@ function download({ key, value }: Stored) {
   saveFile(key.slice(key.lastIndexOf("/") + 1) || "value", [toArray(value!)]);
 }
 
-export function FolderDetail({ of: folder, rev, age }: Props) {
-  const mayChange = useRights().mayChangeFolder(folder) && !rev;
+export function FolderDetail({ of: folder, rev, age, before }: Props & { before?: number }) {
+  const mayChange = useRights().mayChangeFolder(folder);
+  const [undeleted, setUndeleted] = useState<Undeleted>();
   const [ask, dialog] = useQuestion();
   const [failure, setFailure] = useState<Error>();
   // Its own last byte as the delimiter makes the folder one child of what precedes that.
@@ -132,6 +135,28 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
     age,
   );
   const totals = value?.children.find((child) => child.key === folder);
+  const { value: listed } = useLoad(
+    (signal) => page("search", { prefix: btoa(folder), limit: LISTED, revision: rev }, signal),
+    [folder, rev],
+    age,
+  );
+  const earlier = rev || before;
+
+  const restore = (revision: number) =>
+    ask({
+      title: `Restore ${shown(folder, 80)}`,
+      verb: "Restore",
+      children: (
+        <p>
+          The keys that this prefix had at revision {revision} are written again. Keys that exist
+          now keep their values. Keys that had a lease are not restored.
+        </p>
+      ),
+      async act() {
+        setUndeleted(await undelete(folder, revision));
+        go({ folder });
+      },
+    });
 
   const remove = async () => {
     const first = await page("search", { prefix: btoa(folder), limit: PREVIEWED });
@@ -169,9 +194,11 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
           compare: isGuarded ? [unchanged] : [],
           success: [{ request_delete_range: within(folder) }],
         };
-        if (!(await call<{ succeeded?: boolean }>("kv/txn", request)).succeeded)
-          throw new Error(CHANGED);
-        go({});
+        type Answer = { succeeded?: boolean; header: { revision: Int } };
+        const { succeeded, header } = await call<Answer>("kv/txn", request);
+        if (!succeeded) throw new Error(CHANGED);
+        setUndeleted(undefined);
+        go({ folder, before: int(header.revision) - 1 });
       },
     });
   };
@@ -185,7 +212,21 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
           {counted(totals?.keys, "key")}, {size(totals?.bytes)} on disk
         </p>
       )}
-      {mayChange && totals && (
+      {undeleted && (
+        <p class="note" role="status">
+          Restored {counted(undeleted.restored, "key")}. Skipped {count(undeleted.existing)} that
+          exist and {count(undeleted.leased)} that had a lease.
+        </p>
+      )}
+      {mayChange && !!earlier && (
+        <button class="primary" onClick={() => restore(earlier)}>
+          Restore deleted keys
+        </button>
+      )}
+      {mayChange && !earlier && value && !totals && (
+        <p class="dim">To restore deleted keys, view this prefix at an earlier time.</p>
+      )}
+      {mayChange && !earlier && totals && (
         <button
           class="destructive"
           aria-keyshortcuts="d"
@@ -193,6 +234,23 @@ export function FolderDetail({ of: folder, rev, age }: Props) {
         >
           Delete prefix
         </button>
+      )}
+      <Table
+        label="Keys with this prefix"
+        rows={listed?.children.length ? listed.children : undefined}
+        columns={{
+          Key: ({ key }) => (
+            <a class="key" href={keysLink({ key, rev })}>
+              {shown(key.slice(folder.length), 200) || "(empty name)"}
+            </a>
+          ),
+          "On disk": (child) => size(child.bytes),
+        }}
+      />
+      {int(totals?.keys) > LISTED && (
+        <p class="dim">
+          These are the first {LISTED} keys. The tree and the search find the others.
+        </p>
       )}
       {dialog}
     </>

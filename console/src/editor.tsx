@@ -3,8 +3,9 @@
 import { useState } from "preact/hooks";
 import { type Stored, missing, replace } from "./api";
 import { type Bytes, fromArray, fromHex, fromText, plainText, shown, toHex, typed } from "./bytes";
+import { formattedJson, languageOf, syntaxProblem } from "./documents";
 import { Dialog, Field, type Fields, Problem } from "./parts";
-import { go } from "./route";
+import { keysLink, useGuard } from "./route";
 import { Diff, comparable } from "./value";
 
 const FILE_BYTES_MAX = 16 << 20;
@@ -28,14 +29,29 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
   const [conflict, setConflict] = useState<{ theirs: Stored; mine: Bytes }>();
   const [error, setError] = useState<Error>();
 
+  /** The address to which the reader wants to go, or "" for only closing the editor. */
+  const [leaving, setLeaving] = useState<string>();
+  const isChanged = draft.text !== first.text;
+  const liftGuard = useGuard(isChanged ? setLeaving : undefined);
+  const close = (hash = "") => {
+    liftGuard();
+    props.close();
+    if (hash) location.assign(hash);
+  };
+  const name = props.stored?.key ?? "";
+  const language = draft.isHex
+    ? undefined
+    : (languageOf(name, draft.text) ?? languageOf(name, first.text));
+  const problem = language && syntaxProblem(language, draft.text);
+
   const save = async (fields: Fields) => {
     const key = props.stored?.key ?? typed(fields.key);
     const seen = conflict?.theirs.key === key ? conflict.theirs : (props.stored ?? missing(key));
     const mine = valueOf(draft);
     const theirs = await replace(seen, mine);
     if (theirs) setConflict({ theirs, mine });
-    else go({ key });
-    return !theirs;
+    else close(keysLink({ key }));
+    return false;
   };
   const redraft = async (make: () => Promise<Draft>) => {
     setError(undefined);
@@ -59,10 +75,10 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
   return (
     <Dialog
       title={props.stored ? `Edit ${shown(props.stored.key, 80)}` : "New key"}
-      verb={conflict ? "Overwrite" : "Save"}
+      verb={conflict ? "Overwrite" : problem ? "Save anyway" : "Save"}
       act={save}
-      close={props.close}
-      isSticky={draft !== first}
+      close={() => (isChanged ? setLeaving("") : close())}
+      isSticky={isChanged}
       isWide
     >
       {props.stored?.value?.startsWith("k8s") && (
@@ -92,12 +108,37 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
         <button type="button" onClick={toggle}>
           Edit as {draft.isHex ? "text" : "hex"}
         </button>
+        {language === "JSON" && (
+          <button
+            type="button"
+            disabled={!!problem}
+            onClick={() => redraft(async () => ({ ...draft, text: formattedJson(draft.text) }))}
+          >
+            Format
+          </button>
+        )}
         <label class="row">
           Load from a file
           <input type="file" onChange={(event) => upload(event.currentTarget.files?.[0])} />
         </label>
       </div>
       <Problem error={error} />
+      {problem && (
+        <p class="note" role="status">
+          This is not valid {language}: {problem}.
+        </p>
+      )}
+      {leaving !== undefined && (
+        <div class="note row" role="alert">
+          <span class="grows">Your changes are not saved.</span>
+          <button type="button" onClick={() => setLeaving(undefined)}>
+            Keep editing
+          </button>
+          <button type="button" class="destructive" onClick={() => close(leaving)}>
+            Discard
+          </button>
+        </div>
+      )}
       {conflict && (
         <>
           <p class="note bad" role="alert">

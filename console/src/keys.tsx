@@ -105,7 +105,7 @@ export function Keys(props: { place: Place; changes: number; status?: Status }) 
         {key ? (
           <KeyDetail key={key} of={key} rev={rev} age={age} />
         ) : folder ? (
-          <FolderDetail key={folder} of={folder} rev={rev} age={age} />
+          <FolderDetail key={folder} of={folder} rev={rev} age={age} before={place.before} />
         ) : (
           <>
             <p class="dim">

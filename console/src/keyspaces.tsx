@@ -5,6 +5,7 @@ import { type Int, count, int, size } from "./format";
 import { useLoad, useTicks } from "./live";
 import { Badge, Problem, Table } from "./parts";
 import { keysLink } from "./route";
+import { loadSamples } from "./samples";
 
 interface Keyspace {
   name: string;
@@ -18,15 +19,30 @@ interface Keyspace {
     write_bytes_per_second?: Int;
     suspended?: boolean;
   };
+  routes?: { partition: string; partitions: unknown[] };
   stage?: "FILLING" | "FROZEN" | "MOVED";
 }
 
-function Usage({ of }: { of: Keyspace }) {
+const NEARLY_FULL = 0.9;
+
+/** Says which limit affects a keyspace. `limit` is what this member has recently seen. */
+function trouble({ used_bytes, settings }: Keyspace, limit?: string): string | undefined {
+  const used = int(used_bytes) / (int(settings?.quota_bytes) || Infinity);
+  if (limit === "quota" || used >= 1) return "full";
+  return limit ? "throttled" : used > NEARLY_FULL ? "nearly full" : undefined;
+}
+
+function Usage({ of, isWell }: { of: Keyspace; isWell: boolean }) {
   const quota = int(of.settings?.quota_bytes);
   if (!quota) return <>{size(of.used_bytes)}</>;
   return (
     <div class="row">
-      <meter aria-label={`Quota used by ${of.name}`} max={quota} value={int(of.used_bytes)} />
+      <meter
+        aria-label={`Quota used by ${of.name}`}
+        class={isWell ? "" : "is-limited"}
+        max={quota}
+        value={int(of.used_bytes)}
+      />
       <span>
         {size(of.used_bytes)} of {size(quota)}
       </span>
@@ -46,6 +62,8 @@ export function Keyspaces() {
     [],
     useTicks(2000),
   );
+  const limited = new Map(useLoad(loadSamples, [], useTicks(2000)).value?.limited);
+  const troubleOf = (keyspace: Keyspace) => trouble(keyspace, limited.get(keyspace.name));
   return (
     <div class="page">
       <h1>Keyspaces</h1>
@@ -59,10 +77,16 @@ export function Keyspaces() {
             <>
               <a href={keysLink({ folder: `keyspaces/${it.name}/` })}>{it.name}</a>{" "}
               {it.stage && <Badge tone="bad">{it.stage.toLowerCase()}</Badge>}{" "}
-              {it.settings?.suspended && <Badge tone="bad">suspended</Badge>}
+              {it.settings?.suspended && <Badge tone="bad">suspended</Badge>}{" "}
+              {troubleOf(it) && <Badge tone="bad">{troubleOf(it)}</Badge>}
+              {it.routes && it.routes.partitions.length > 1 && (
+                <p class="dim small">
+                  Only partition {it.routes.partition} of {it.routes.partitions.length}
+                </p>
+              )}
             </>
           ),
-          Size: (it) => <Usage of={it} />,
+          Size: (it) => <Usage of={it} isWell={!troubleOf(it)} />,
           Keys: (it) => count(it.keys),
           Leases: (it) => count(it.leases),
           "Rate limits": rates,

@@ -2,21 +2,13 @@
 
 import { BackupSummary } from "./archive";
 import { Chart } from "./chart";
-import {
-  type Cluster,
-  type Health,
-  type Status,
-  isReachable,
-  lagOf,
-  loadCluster,
-  memberName,
-} from "./cluster";
+import { type Cluster, type Health, type Status, isReachable, lagOf, memberName } from "./cluster";
 import { count, size } from "./format";
 import { useLoad, useTicks } from "./live";
 import { Badge } from "./parts";
 import { RecentChanges } from "./recent";
 import { useRights } from "./rights";
-import { SAMPLE_MS, record, recorded } from "./samples";
+import { SAMPLE_MS, loadSamples } from "./samples";
 
 const rate = (value: number) => (value > 0 && value < 9.95 ? value.toFixed(1) : count(value));
 
@@ -28,8 +20,8 @@ function latency(ms: number): string {
 }
 
 function Charts({ status }: { status: Status }) {
-  useLoad(async (signal) => record(await loadCluster(signal, true)), [], useTicks(SAMPLE_MS));
-  const member = { points: recorded(), scope: "This member" };
+  const { value } = useLoad(loadSamples, [], useTicks(SAMPLE_MS));
+  const member = { points: value?.points ?? [], scope: "This member" };
   const { quota_bytes: quota, db_size_in_use_bytes: used } = status;
   return (
     <div class="charts">
@@ -83,23 +75,22 @@ function Charts({ status }: { status: Status }) {
         isStepped
         series={[{ name: "seen since it started", of: "leaderChanges" }]}
       />
-      <p class="dim small">
-        This member is {status.name}. The charts are recorded while this page is open. A dashed line
-        marks a leader change.
-      </p>
+      <p class="dim small">This member is {status.name}. A dashed line marks a leader change.</p>
     </div>
   );
 }
 
-function MemberList({ cluster }: { cluster: Cluster }) {
+export function MemberList({ cluster, hasLink }: { cluster: Cluster; hasLink?: boolean }) {
   const { status } = cluster;
   return (
     <section class="card" aria-label="Members">
       <div class="row">
         <h2 class="grows">Members</h2>
-        <a class="small" href="#/members">
-          Details
-        </a>
+        {hasLink && (
+          <a class="small" href="#/members">
+            Details
+          </a>
+        )}
       </div>
       <ul class="list">
         {status.members.map((it) => {
@@ -155,7 +146,7 @@ export function Overview({ cluster, health }: { cluster: Cluster; health: Health
         </dl>
         {is_root && <BackupSummary />}
       </section>
-      <MemberList cluster={cluster} />
+      <MemberList cluster={cluster} hasLink />
       <Charts status={status} />
       <RecentChanges status={status} />
     </div>

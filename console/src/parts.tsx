@@ -180,7 +180,9 @@ export function Dialog(props: Question & { close?(): void }) {
       class={props.isWide ? "wide" : ""}
       onKeyDown={pressed}
       onCancel={(event) => event.preventDefault()}
-      onClose={props.close}
+      onClose={
+        props.close && (() => (props.isSticky ? dialog.current?.showModal() : props.close!()))
+      }
     >
       <form onSubmit={submit}>
         <h2>{props.title}</h2>

@@ -1,7 +1,7 @@
 // Where the reader is, as the fragment of the address: #/keys?key=a/b&rev=42.
 // Following a link shows something, and never changes anything.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { type Bytes, percentDecoded, percentEncoded } from "./bytes";
 
 export interface Place {
@@ -11,6 +11,8 @@ export interface Place {
   rev?: number;
   /** The time for which `rev` was looked up, in milliseconds since 1970. */
   at?: number;
+  /** The last revision at which a prefix that was just deleted had its keys. */
+  before?: number;
 }
 
 export function keysLink(place: Place): string {
@@ -21,6 +23,24 @@ export function keysLink(place: Place): string {
 
 export const go = (place: Place) => location.assign(keysLink(place));
 
+/** Set while there is a draft. It gets the address to which the reader wanted to go. */
+let guard: ((hash: string) => void) | undefined;
+
+/** While `ask` is given, leaving the page calls it instead. Returns a function that lifts that. */
+export function useGuard(ask?: (hash: string) => void): () => void {
+  const lift = () => void (guard = undefined);
+  useLayoutEffect(() => ((guard = ask), lift));
+  return lift;
+}
+
+addEventListener("beforeunload", (event) => guard && event.preventDefault());
+addEventListener("hashchange", (event) => {
+  if (!guard) return;
+  guard(location.hash);
+  history.pushState(null, "", event.oldURL);
+  event.stopImmediatePropagation();
+});
+
 export function useRoute(): [page: string, Place] {
   const [hash, setHash] = useState(location.hash);
   useEffect(() => {
@@ -30,10 +50,12 @@ export function useRoute(): [page: string, Place] {
     return () => removeEventListener("hashchange", changed);
   }, []);
   const field = (name: string) => percentDecoded(hash.match(`[?&]${name}=([^&]*)`)?.[1] ?? "");
-  const rev = Math.min(Math.max(0, parseInt(field("rev")) || 0), Number.MAX_SAFE_INTEGER);
+  const [rev, before] = ["rev", "before"].map((name) =>
+    Math.min(Math.max(0, parseInt(field(name)) || 0), Number.MAX_SAFE_INTEGER),
+  );
   const at = Math.min(Math.max(0, parseInt(field("at")) || 0), Date.now() + 864e5);
   return [
     hash.match(/^#\/(\w+)/)?.[1] ?? (hash.includes("?") ? "keys" : "overview"),
-    { key: field("key"), folder: field("folder"), rev, at },
+    { key: field("key"), folder: field("folder"), rev, at, before },
   ];
 }

@@ -16,10 +16,12 @@ export interface Row {
   parent: Bytes;
   depth: number;
   isOpen?: boolean;
+  /** It stands for keys that are loaded only on request. */
+  isGap?: boolean;
 }
 
-const identity = ({ child, parent }: Row) =>
-  child ? `${child.is_folder ? "f" : "k"}${child.key}` : `m${parent}`;
+const identity = ({ child, parent, isGap }: Row) =>
+  child ? `${child.is_folder ? "f" : "k"}${child.key}` : `${isGap ? "g" : "m"}${parent}`;
 
 export function Rows<R extends Row>(props: {
   label: string;
@@ -28,6 +30,9 @@ export function Rows<R extends Row>(props: {
   choose(child: Child): void;
   setOpen?(folder: Bytes, isOpen: boolean): void;
   inSight?(rows: R[]): void;
+  /** The list scrolls to this key once, when its row appears. */
+  revealed?: Bytes;
+  fill?(gap: R): void;
 }) {
   const { rows } = props;
   const list = useRef<HTMLDivElement>(null);
@@ -55,7 +60,19 @@ export function Rows<R extends Row>(props: {
     );
     measure();
   };
-  const activate = ({ child, isOpen }: Row) => {
+  const revealed = useRef<Bytes>(undefined);
+  useEffect(() => {
+    if (revealed.current === props.revealed || !height) return;
+    const at = rows.findIndex(({ child }) => child && props.isChosen(child));
+    if (at < 0) return;
+    revealed.current = props.revealed;
+    if (at * ROW_PX >= top && (at + 1) * ROW_PX <= top + height) return;
+    list.current!.scrollTop = at * ROW_PX - height / 2;
+    moveTo(at);
+  }, [rows, props.revealed, height]);
+  const activate = (row: R) => {
+    const { child, isOpen } = row;
+    if (row.isGap) props.fill?.(row);
     if (child?.is_folder) props.setOpen?.(child.key, !isOpen);
     if (child) props.choose(child);
   };
@@ -123,7 +140,9 @@ export function Rows<R extends Row>(props: {
                 <span class="key">
                   {child
                     ? shown(child.key.slice(row.parent.length), 200) || "(empty name)"
-                    : "Loading…"}
+                    : row.isGap
+                      ? "Show more…"
+                      : "Loading…"}
                 </span>
                 <span class="dim">
                   {child?.is_folder && `${child.is_partial ? "≥" : ""}${count(child.keys)}`}

@@ -18,6 +18,8 @@ interface Piece {
   /** At which change of the store it was last asked for. */
   age?: number;
   isLoading?: boolean;
+  /** It starts at a linked key. The keys before it are loaded only on request. */
+  isLinked?: boolean;
 }
 
 type TreeRow = Row & { piece: Piece };
@@ -30,18 +32,24 @@ export function Tree(props: { place: Place; age: number; open: Set<Bytes> }) {
   const [error, setError] = useState<Error>();
   const changed = () => setVersion((before) => before + 1);
 
-  useEffect(() => {
-    const parts = (place.key || place.folder?.slice(0, -1) || "").split("/", REVEALED_MAX);
-    parts.slice(1).forEach((_, at) => open.add(`${parts.slice(0, at + 1).join("/")}/`));
-    changed();
+  const linked = place.key || place.folder || "";
+  /** The folders above the linked key, and then that key. */
+  const path = useMemo(() => {
+    const parts = (place.key || linked.slice(0, -1)).split("/", REVEALED_MAX);
+    return [...parts.slice(1).map((_, at) => `${parts.slice(0, at + 1).join("/")}/`), linked];
   }, [place.key, place.folder]);
+  useEffect(() => {
+    path.slice(0, -1).forEach((folder) => open.add(folder));
+    changed();
+  }, [path]);
 
   const rows = useMemo(() => {
     const rows: TreeRow[] = [];
     const add = (parent: Bytes, depth: number) => {
       if (!folders.has(parent)) folders.set(parent, [{ from: "" }]);
-      for (const piece of folders.get(parent)!) {
-        if (!piece.children) rows.push({ parent, depth, piece });
+      for (const [at, piece] of folders.get(parent)!.entries()) {
+        const isGap = folders.get(parent)![at + 1]?.isLinked;
+        if (!piece.children) rows.push({ parent, depth, piece, isGap });
         for (const child of piece.children ?? []) {
           const isOpen = child.is_folder && open.has(child.key);
           rows.push({ child, parent, depth, isOpen, piece });
@@ -91,11 +99,24 @@ export function Tree(props: { place: Place; age: number; open: Set<Bytes> }) {
       for (const piece of [pieces[0], pieces.at(-1)])
         if (piece?.children?.length === 0) void load(parent, piece);
     }
-    for (const { parent, piece } of inSight) void load(parent, piece);
+    for (const { parent, piece, isGap } of inSight) if (!isGap) void load(parent, piece);
   };
   useEffect(() => {
     if (!rows[0]?.child) refresh(rows);
   });
+  // Loads the way to the linked key, without the siblings that come before it.
+  useEffect(() => {
+    for (const [at, from] of path.entries()) {
+      const parent = path[at - 1] ?? "";
+      const pieces = folders.get(parent) ?? [];
+      const index = pieces.findLastIndex((piece) => piece.from <= from);
+      const piece = pieces[index];
+      if (!piece || piece.children) continue;
+      if (!piece.from || piece.from === from) return void load(parent, piece);
+      pieces.splice(index + 1, 0, { from, isLinked: true });
+      return changed();
+    }
+  }, [path, rows]);
 
   if (error && !rows[0]?.child) return <Problem error={error} />;
   if (!rows.length) return <p class="dim">There are no keys that you can read.</p>;
@@ -106,6 +127,8 @@ export function Tree(props: { place: Place; age: number; open: Set<Bytes> }) {
         label="Keys"
         rows={rows}
         inSight={refresh}
+        revealed={linked}
+        fill={({ parent, piece }) => load(parent, piece)}
         isChosen={(child) => child.key === (child.is_folder ? place.folder : place.key)}
         choose={({ key, is_folder }) =>
           is_folder ? location.replace(keysLink({ folder: key, rev })) : go({ key, rev })

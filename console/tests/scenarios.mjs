@@ -9,7 +9,7 @@ import { mkdtempSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { dirname, join } from "node:path";
 import { LOOKS, linkTo } from "./browser.mjs";
-import { base64, program, scratch, underLoad, until, withArchive } from "./cluster.mjs";
+import { Store, base64, program, scratch, underLoad, until, withArchive } from "./cluster.mjs";
 import { pod } from "./kubernetes.mjs";
 
 const numbered = (prefix, count) =>
@@ -426,6 +426,88 @@ export const withoutUsers = {
     await reader.confirm("a/", "Delete all");
     await reader.row("a/").waitFor({ state: "detached" });
     assert.equal((await store.status()).keys, 2);
+  },
+
+  async "a prefix lists its keys, and is restored after its deletion"({ reader, store }) {
+    await store.putAll(numbered("app/", 120), "old");
+    await store.put("app/lock", "", await store.grant(600));
+    await reader.open("keys?folder=app/");
+    await reader.role("table", "Keys with this prefix").getByRole("link").nth(49).waitFor();
+    await auditEveryLook(reader);
+    await reader.click("Delete prefix");
+    await reader.confirm("app/", "Delete all");
+    await reader.see("0 keys,");
+    const [kept, lost] = numbered("app/", 2);
+    await store.put(kept, "new");
+    await reader.click("Restore deleted keys");
+    await reader.click("Restore");
+    await reader.see("Restored 119 keys. Skipped 1 that exist and 1 that had a lease.");
+    assert.equal((await store.get(kept)).text, "new");
+    assert.equal((await store.get(lost)).text, "old");
+    assert.equal(await store.get("app/lock"), undefined);
+  },
+
+  async "a linked key is revealed among many siblings, which are not loaded"({ another, store }) {
+    const keys = numbered("many/", 3000);
+    await store.putAll(keys);
+    const reader = await another(store.origin, { viewport: { width: 1400, height: 800 } });
+    const requests = [];
+    reader.page.on("request", (it) => it.url().endsWith("children") && requests.push(it));
+    await reader.open(linkTo(keys[2500]));
+    await reader.page.getByRole("treeitem", { selected: true }).getByText("2500").waitFor();
+    assert(requests.length < 10, `${requests.length} requests`);
+    await reader.row("Show more…").click();
+    await reader.row(keys[200].slice(5)).waitFor();
+    return reader;
+  },
+
+  async "the editor warns about broken JSON and YAML, and formats JSON"({ reader, store }) {
+    await store.put("config", '{"id":9007199254740993,"a":[],"b":["x, y"]}');
+    await reader.open(linkTo("config"));
+    await reader.click("Edit");
+    await reader.click("Format");
+    const formatted = '{\n  "id": 9007199254740993,\n  "a": [],\n  "b": [\n    "x, y"\n  ]\n}';
+    await until(
+      "formatting",
+      async () => (await reader.field(/^Value/).inputValue()) === formatted,
+    );
+    await reader.fill(/^Value/, "a: !custom 1\nb: [2]");
+    await reader.role("button", "Save").waitFor();
+    await reader.fill(/^Value/, "a: 1\n b: 2");
+    await reader.see(/This is not valid YAML: .*line 2/);
+    await reader.fill(/^Value/, '{"a": 1,}');
+    await reader.see("This is not valid JSON");
+    await auditEveryLook(reader);
+    await reader.click("Save anyway");
+    await reader.closed();
+    assert.equal((await store.get("config")).text, '{"a": 1,}');
+  },
+
+  async "the editor asks before Cancel or Back discards a draft"({ reader, store }) {
+    await store.put("note", "stored");
+    await reader.open("leases");
+    await reader.open(linkTo("note"));
+    await reader.click("Edit");
+    await reader.fill(/^Value/, "draft");
+    await reader.click("Cancel");
+    await reader.click("Keep editing");
+    await reader.page.evaluate("history.back()");
+    await reader.see("Your changes are not saved.");
+    assert.equal(await reader.field(/^Value/).inputValue(), "draft");
+    await auditEveryLook(reader);
+    await reader.click("Discard");
+    await reader.role("heading", "Leases").waitFor();
+    assert.equal((await store.get("note")).text, "stored");
+  },
+
+  async "the charts open with the past already drawn, from small responses"({ reader, store }) {
+    const samples = async () => await (await fetch(`${store.origin}/console/samples`)).json();
+    await until("ten points", async () => (await samples()).points.length >= 10);
+    await reader.open("overview");
+    const line = reader.role("region", "Database size").locator(".line").last();
+    assert((await line.getAttribute("d")).split("L").length > 10);
+    const next = await reader.page.waitForResponse(/samples\?after=[1-9]/);
+    assert((await next.body()).length < 2000);
   },
 
   async "a lease counts down, and goes when it expires"({ reader, store }) {
@@ -967,6 +1049,53 @@ export const withUsers = {
     } finally {
       await store.call("keyspace/remove", { name: "shop", generation, delete_keys: true });
     }
+  },
+
+  async "a tenant is told why it is denied, and is not green at its limits"({ reader, store }) {
+    const limits = { full: { quota_bytes: 2048 }, slow: { requests_per_second: 1 } };
+    const tenants = [];
+    for (const [name, limit] of Object.entries(limits)) {
+      await store.call("auth/user/add", { name, password: `${name}'s word` });
+      const request = { name, settings: { clients: [name], ...limit } };
+      const { generation } = await until("keyspaces", () => store.call("keyspace/set", request));
+      const client = new Store(new URL(store.origin).port);
+      await client.logIn(name);
+      tenants.push({ name, generation, client });
+    }
+    try {
+      await reader.open("keyspaces");
+      await reader.logIn("full");
+      await reader.see("it is the client of a keyspace");
+      await auditEveryLook(reader);
+      await reader.logIn("root");
+      await reader.see("of 2.0");
+      await tenants[0].client.put("a", "x".repeat(1000));
+      await assert.rejects(tenants[0].client.put("b", "x".repeat(1500)), /space exceeded/);
+      await reader.page.locator(".badge.bad", { hasText: "full" }).waitFor();
+      await reader.page.locator("meter.is-limited").waitFor();
+      await Promise.allSettled([1, 2, 3].map(() => tenants[1].client.get("a")));
+      await reader.see("throttled");
+    } finally {
+      for (const { name, generation } of tenants) {
+        await store.call("keyspace/remove", { name, generation, delete_keys: true });
+        await store.call("auth/user/delete", { name });
+      }
+    }
+  },
+
+  async "without a quorum, the login shows the members"({ reader, cluster }) {
+    const others = [1, 2].map(cluster.pidOf);
+    await reader.open("overview");
+    await reader.role("button", "Log in").waitFor();
+    others.forEach((pid) => process.kill(pid, "SIGSTOP"));
+    try {
+      await reader.see("A login needs a leader.");
+      await reader.role("region", "Members").getByText("example-2").waitFor();
+      await auditEveryLook(reader);
+    } finally {
+      others.forEach((pid) => process.kill(pid, "SIGCONT"));
+    }
+    await reader.miss("A login needs a leader.");
   },
 
   async "a certificate is a login"({ another, certificate }) {

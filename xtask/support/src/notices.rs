@@ -109,7 +109,7 @@ fn stand_in(license: &str, package: &Value) -> Result<String> {
     Ok(format!("Copyright: {}\n\n{terms}", holders.join(", ")))
 }
 
-fn others() -> Result<[Component; 3]> {
+fn others() -> Result<[Component; 4]> {
     let read = |path: &str| shell::read(&shell::root().join(path));
     let second_word = |program: &str, argument: &str| -> Result<String> {
         let printed = shell::output(program, &[argument])?;
@@ -117,18 +117,22 @@ fn others() -> Result<[Component; 3]> {
         Ok(version.context("no version")?.to_owned())
     };
     let console: Value = serde_json::from_str(&read("console/package.json")?)?;
-    let preact = console["dependencies"]["preact"].as_str();
+    let bundled = |name: &str| -> Result<Component> {
+        let version = console["dependencies"][name].as_str();
+        Ok(Component {
+            name: name.to_owned(),
+            version: version.context("the console lacks a package")?.to_owned(),
+            license: "MIT".to_owned(),
+            ecosystem: "npm",
+            texts: vec![read(&format!("node/console/{name}-license.txt"))?],
+        })
+    };
     let glibc = GLIBC.map(read).into_iter().collect::<Result<Vec<_>>>();
     let rust = "Copyright: The Rust Project Developers\n\nUsed under the Apache License 2.0, which \
                 is in the file LICENSE.";
     Ok([
-        Component {
-            name: "preact".to_owned(),
-            version: preact.context("the console has no Preact")?.to_owned(),
-            license: "MIT".to_owned(),
-            ecosystem: "npm",
-            texts: vec![read("node/console/preact-license.txt")?],
-        },
+        bundled("js-yaml")?,
+        bundled("preact")?,
         Component {
             name: "rust-std".to_owned(),
             version: second_word("rustc", "--version")?,
