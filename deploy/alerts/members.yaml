@@ -17,14 +17,17 @@ groups:
           runbook_url: docs/runbook.md#quoratememberdown
       - alert: QuorateInsufficientMembers
         expr: |
-          sum by (namespace, cluster) (up{job="quorate-member"})
-            < floor(count by (namespace, cluster) (up{job="quorate-member"}) / 2) + 1
+          sum by (namespace, cluster) (up{job="quorate-member"} unless etcd_server_is_learner{job="quorate-member"} == 1)
+            < floor((
+              max by (namespace, cluster) (quorate_members{job="quorate-member", role="voter"} > 0)
+                or count by (namespace, cluster) (up{job="quorate-member"})
+            ) / 2) + 1
         for: 3m
         labels:
           severity: critical
         annotations:
           summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{ $labels.cluster }} are up.
-          description: The number of members that are up is {{ $value }}. Writes and linearizable reads fail until a majority is back.
+          description: The number of voters that are up is {{ $value }}. Writes and linearizable reads fail until a majority is back.
           runbook_url: docs/runbook.md#quorateinsufficientmembers
       # A standby runs no Raft. The range covers a restart of its pod.
       - alert: QuorateNoLeader
@@ -50,9 +53,14 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no leader, but other members do.
           description: The member cannot reach its peers, or it was removed from the cluster. Its clients get errors.
           runbook_url: docs/runbook.md#quoratememberisolated
+      # A rolling restart transfers the leadership on request, which blocks no write.
       - alert: QuorateLeaderFlapping
         expr: |
           max by (namespace, cluster) (increase(etcd_server_leader_changes_seen_total{job="quorate-member"}[15m])) >= 4
+            unless (
+              sum by (namespace, cluster) (increase(quorate_raft_elections_won_total{job="quorate-member", cause!="request"}[15m])) < 2
+                and sum by (namespace, cluster) (increase(quorate_raft_elections_won_total{job="quorate-member", cause="request"}[15m])) > 0
+            )
         for: 5m
         labels:
           severity: warning
@@ -71,10 +79,12 @@ groups:
           runbook_url: docs/runbook.md#quoratememberrestarting
   - name: quorate-requests
     rules:
+      # The sums subtract the calls that a keyspace's own limits have rejected.
       - alert: QuorateRequestsFailing
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
@@ -91,6 +101,7 @@ groups:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
@@ -103,6 +114,26 @@ groups:
           summary: '{{ $value | humanizePercentage }} of {{ $labels.grpc_method }} calls to {{ $labels.namespace }}/{{ $labels.cluster }} are failing.'
           description: More than 5% of {{ $labels.grpc_service }}/{{ $labels.grpc_method }} calls have failed with a server error for 5 minutes.
           runbook_url: docs/runbook.md#quoraterequestsfailing
+      - alert: QuorateAlarmRaised
+        expr: |
+          max by (namespace, cluster, alarm_type) (etcd_debugging_server_alarms{job="quorate-member"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The {{ $labels.alarm_type }} alarm is raised in {{ $labels.namespace }}/{{ $labels.cluster }}.
+          description: The cluster rejects writes until you remove the cause and run `quorate alarm disarm`.
+          runbook_url: docs/runbook.md#quoratealarmraised
+      - alert: QuorateOutOfSpace
+        expr: |
+          max by (namespace, cluster, resource) (quorate_server_shortage{job="quorate-member"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because its {{ $labels.resource }} is full.'
+          description: Reads and deletes still work. Delete keys and compact, or raise the limit.
+          runbook_url: docs/runbook.md#quorateoutofspace
       - alert: QuorateRequestsSlow
         expr: |
           histogram_quantile(0.99,
@@ -150,9 +181,10 @@ groups:
           runbook_url: docs/runbook.md#quorateapplybehind
       - alert: QuoratePeerBehind
         expr: |
-          max by (namespace, cluster) (quorate_raft_last_index{job="quorate-member"})
-            - on (namespace, cluster) group_right ()
-          max by (namespace, cluster, peer) (quorate_raft_peer_matched_index{job="quorate-member"}) > 10000
+          max by (namespace, cluster, peer) (
+            quorate_raft_last_index{job="quorate-member"}
+              - on (namespace, cluster, pod) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
+          ) > 10000
         for: 10m
         labels:
           severity: warning
@@ -199,6 +231,17 @@ groups:
         annotations:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a very slow disk.
           description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}, which exceeds the default election timeout. Move the member to a faster disk.
+          runbook_url: docs/runbook.md#quoratediskslow
+      # A sync that never ends is in no histogram.
+      - alert: QuorateDiskNotResponding
+        expr: |
+          quorate_disk_stalled{job="quorate-member"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not respond.
+          description: It has completed no write for one minute. Writes need a majority of members with working disks, so stop no other member.
           runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateQuotaNearlyUsed
         expr: |

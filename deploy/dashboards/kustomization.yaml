@@ -5,6 +5,7 @@ configMapGenerator:
   - name: quorate-dashboards
     files:
       - quorate-cluster.json
+      - quorate-fleet.json
       - quorate-operator.json
 generatorOptions:
   disableNameSuffixHash: true

@@ -65,11 +65,11 @@ tests:
     template: dashboards.yaml
     set: {metrics.dashboards.enabled: true}
     asserts:
-      - hasDocuments: {count: 2}
+      - hasDocuments: {count: 3}
       - isKind: {of: ConfigMap}
       - equal: {path: 'metadata.labels.grafana_dashboard', value: '1'}
       - equal: {path: 'metadata.annotations.grafana_folder', value: Quorate}
       - matchRegex: {path: 'data["quorate-cluster.json"]', pattern: '"uid": "quorate-cluster"'}
         documentIndex: 0
       - matchRegex: {path: 'data["quorate-operator.json"]', pattern: '"uid": "quorate-operator"'}
-        documentIndex: 1
+        documentIndex: 2

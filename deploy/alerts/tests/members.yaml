@@ -599,3 +599,38 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="QuorateFilesRunOut", cluster="orders"}', value: 1}
+  - name: an alarm stays raised, the quota is full, and a disk does not respond
+    interval: 1m
+    input_series:
+      - series: 'etcd_debugging_server_alarms{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", alarm_type="NOSPACE"}'
+        values: '1x10'
+      - series: 'quorate_server_shortage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", resource="quota"}'
+        values: '1x10'
+      - series: 'quorate_server_shortage{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", resource="volume"}'
+        values: '0x10'
+      - series: 'quorate_disk_stalled{job="quorate-member", namespace="data", cluster="orders", pod="orders-1"}'
+        values: '1x10'
+    promql_expr_test:
+      - expr: sum by (alertname, alarm_type, resource, pod) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="QuorateAlarmRaised", alarm_type="NOSPACE"}', value: 1}
+          - {labels: '{alertname="QuorateOutOfSpace", resource="quota"}', value: 1}
+          - {labels: '{alertname="QuorateDiskNotResponding", pod="orders-1"}', value: 1}
+  - name: only unplanned leader changes are flapping
+    interval: 1m
+    input_series:
+      - series: 'etcd_server_leader_changes_seen_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0"}'
+        values: '0+1x60'
+      - series: 'quorate_raft_elections_won_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", cause="request"}'
+        values: '0+1x30 30x30'
+      - series: 'quorate_raft_elections_won_total{job="quorate-member", namespace="data", cluster="orders", pod="orders-0", cause="timeout"}'
+        values: '0x30 1+1x30'
+    promql_expr_test:
+      - expr: sum by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: sum by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="QuorateLeaderFlapping"}', value: 1}

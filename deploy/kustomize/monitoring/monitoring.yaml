@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 7f661d2abe10dc68. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e1b21bdc73129466. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -91,14 +91,17 @@ spec:
           severity: warning
       - alert: QuorateInsufficientMembers
         annotations:
-          description: The number of members that are up is {{ $value }}. Writes and linearizable
+          description: The number of voters that are up is {{ $value }}. Writes and linearizable
             reads fail until a majority is back.
           runbook_url: docs/runbook.md#quorateinsufficientmembers
           summary: Fewer than a majority of the members of {{ $labels.namespace }}/{{
             $labels.cluster }} are up.
         expr: |
-          sum by (namespace, cluster) (up{job="quorate-member"})
-            < floor(count by (namespace, cluster) (up{job="quorate-member"}) / 2) + 1
+          sum by (namespace, cluster) (up{job="quorate-member"} unless etcd_server_is_learner{job="quorate-member"} == 1)
+            < floor((
+              max by (namespace, cluster) (quorate_members{job="quorate-member", role="voter"} > 0)
+                or count by (namespace, cluster) (up{job="quorate-member"})
+            ) / 2) + 1
         for: 3m
         labels:
           severity: critical
@@ -138,6 +141,10 @@ spec:
             frequently.
         expr: |
           max by (namespace, cluster) (increase(etcd_server_leader_changes_seen_total{job="quorate-member"}[15m])) >= 4
+            unless (
+              sum by (namespace, cluster) (increase(quorate_raft_elections_won_total{job="quorate-member", cause!="request"}[15m])) < 2
+                and sum by (namespace, cluster) (increase(quorate_raft_elections_won_total{job="quorate-member", cause="request"}[15m])) > 0
+            )
         for: 5m
         labels:
           severity: warning
@@ -164,6 +171,7 @@ spec:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
@@ -182,12 +190,37 @@ spec:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
               rate(grpc_server_handled_total{job="quorate-member"}[5m])
             )
             > 0.05
         for: 5m
+        labels:
+          severity: critical
+      - alert: QuorateAlarmRaised
+        annotations:
+          description: The cluster rejects writes until you remove the cause and run `quorate
+            alarm disarm`.
+          runbook_url: docs/runbook.md#quoratealarmraised
+          summary: The {{ $labels.alarm_type }} alarm is raised in {{ $labels.namespace
+            }}/{{ $labels.cluster }}.
+        expr: |
+          max by (namespace, cluster, alarm_type) (etcd_debugging_server_alarms{job="quorate-member"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+      - alert: QuorateOutOfSpace
+        annotations:
+          description: Reads and deletes still work. Delete keys and compact, or raise
+            the limit.
+          runbook_url: docs/runbook.md#quorateoutofspace
+          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because
+            its {{ $labels.resource }} is full.'
+        expr: |
+          max by (namespace, cluster, resource) (quorate_server_shortage{job="quorate-member"}) == 1
+        for: 1m
         labels:
           severity: critical
       - alert: QuorateRequestsSlow
@@ -252,9 +285,10 @@ spec:
           summary: Member {{ $labels.peer }} of {{ $labels.namespace }}/{{ $labels.cluster
             }} is lagging behind the leader.
         expr: |
-          max by (namespace, cluster) (quorate_raft_last_index{job="quorate-member"})
-            - on (namespace, cluster) group_right ()
-          max by (namespace, cluster, peer) (quorate_raft_peer_matched_index{job="quorate-member"}) > 10000
+          max by (namespace, cluster, peer) (
+            quorate_raft_last_index{job="quorate-member"}
+              - on (namespace, cluster, pod) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
+          ) > 10000
         for: 10m
         labels:
           severity: warning
@@ -303,6 +337,18 @@ spec:
             sum by (namespace, cluster, pod, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quorate-member"}[5m]))
           ) > 1
         for: 10m
+        labels:
+          severity: critical
+      - alert: QuorateDiskNotResponding
+        annotations:
+          description: It has completed no write for one minute. Writes need a majority
+            of members with working disks, so stop no other member.
+          runbook_url: docs/runbook.md#quoratediskslow
+          summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{
+            $labels.cluster }} does not respond.
+        expr: |
+          quorate_disk_stalled{job="quorate-member"} == 1
+        for: 1m
         labels:
           severity: critical
       - alert: QuorateQuotaNearlyUsed

@@ -1,5 +1,5 @@
 # The operator for all namespaces.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 7f661d2abe10dc68. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e1b21bdc73129466. Do not edit.
 apiVersion: v1
 kind: Namespace
 metadata:
