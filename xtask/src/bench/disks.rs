@@ -8,8 +8,9 @@ use super::publish::pair;
 use super::report::{Report, Table};
 use super::stats::Ratio;
 use anyhow::{Context, Result, ensure};
-use quorate_support::cluster::{Cluster, Server};
-use quorate_support::{etcd, shell};
+use quorate_support::cluster::Cluster;
+use quorate_support::etcd;
+use quorate_support::wrappers::with_delays;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -73,7 +74,7 @@ pub fn run(stage: &Stage, report: &mut Report) -> Result<()> {
 }
 
 fn measure(stage: &Stage, which: u16, delay_ms: u32, offset: usize) -> Result<Outcome> {
-    let server = with_delays(stage, &stage.servers[usize::from(which)], 0)?;
+    let server = with_delays(&stage.servers[usize::from(which)], stage.dir, 0)?;
     let cluster = Cluster::start(&server, &stage.dir.join(server.name), stage.port(which))?;
     let slot = (leader(&stage.tools.etcdctl, &cluster)? + offset) % cluster.size();
     let delay = cluster.data(slot).with_extension("delay");
@@ -89,26 +90,6 @@ fn measure(stage: &Stage, which: u16, delay_ms: u32, offset: usize) -> Result<Ou
         failed,
         p99_ms,
         healthy_p99_ms,
-    })
-}
-
-/// Compiles a program that starts this server with delayed syncs.
-///
-/// Unless `megabytes_per_s` is 0, each process also gets a modeled disk with that bandwidth.
-pub fn with_delays(stage: &Stage, server: &Server, megabytes_per_s: u32) -> Result<Server> {
-    std::fs::create_dir_all(stage.dir)?;
-    let program = stage.dir.join(format!("{}-with-delays", server.name));
-    let source = shell::root().join("xtask/src/bench/syncs.c");
-    let define = format!("-DPROGRAM=\"{}\"", server.program.display());
-    let (output, source) = (program.to_string_lossy(), source.to_string_lossy());
-    let bandwidth = format!("-DBYTES_PER_US={megabytes_per_s}");
-    shell::output(
-        "cc",
-        &["-pthread", &define, &bandwidth, "-o", &output, &source],
-    )?;
-    Ok(Server {
-        program,
-        ..server.clone()
     })
 }
 

@@ -16,6 +16,10 @@ pub struct Alert {
     pub name: String,
     /// When it fires, in PromQL.
     pub expression: String,
+    /// The name of its file.
+    pub file: String,
+    /// For how long the expression must hold.
+    pub pending_minutes: u64,
     runbook: String,
     severity: String,
 }
@@ -43,7 +47,11 @@ pub fn all() -> Result<Vec<Alert>> {
                         .with_context(|| format!("{shown}: {rule}: no {what}"))?
                         .to_owned())
                 };
+                let pending = rule["for"].as_str().unwrap_or("0m");
+                let (number, unit) = pending.split_at(pending.len() - 1);
                 alerts.push(Alert {
+                    file: shown.trim_start_matches(FOLDER)[1..].to_owned(),
+                    pending_minutes: number.parse::<u64>()? * if unit == "h" { 60 } else { 1 },
                     name: text(&rule["alert"], "alert")?,
                     expression: text(&rule["expr"], "expr")?,
                     runbook: text(&rule["annotations"]["runbook_url"], "runbook_url")?,

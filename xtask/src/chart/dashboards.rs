@@ -1,13 +1,12 @@
 //! Checks the dashboards in `deploy/dashboards`. Every panel must be complete, and every query must
-//! use metrics that exist. It also collects the queries for the check against Prometheus.
+//! use metrics that exist. `states` checks their values.
 
 use super::alerts;
-use super::prometheus::Question;
 use super::promql::{self, Selector};
 use super::tools::Tools;
 use crate::tidy::Finding;
 use anyhow::{Context, Result};
-use quorate_support::shell;
+use quorate_support::{packages, shell};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -20,14 +19,14 @@ const FOLDER: &str = "deploy/dashboards";
 
 /// Labels that a scrape adds.
 const TARGET_LABELS: [&str; 5] = ["job", "namespace", "cluster", "pod", "instance"];
-/// Series that a cluster without certificates has none of.
-const ONLY_WITH_TLS: &str = "quorate_operator_cluster_certificate_expiry_seconds";
 
 /// One query of one panel.
-struct Query {
-    dashboard: String,
-    panel: String,
-    expression: String,
+pub struct Query {
+    /// The panel's title. For the operator's dashboard, it starts with `Operator/`.
+    pub place: String,
+    pub expression: String,
+    /// The name of each series. In a table, `{{}}` stands for the labels of a row.
+    pub legend: String,
 }
 
 fn dashboards() -> Result<Vec<(PathBuf, Value)>> {
@@ -43,19 +42,26 @@ fn dashboards() -> Result<Vec<(PathBuf, Value)>> {
         .collect()
 }
 
-fn panels(dashboard: &Value) -> impl Iterator<Item = &Value> {
-    dashboard["panels"].as_array().into_iter().flatten()
+/// Returns the panels of a dashboard, or those of a collapsed row.
+fn panels(parent: &Value) -> impl Iterator<Item = &Value> {
+    parent["panels"].as_array().into_iter().flatten()
 }
 
-fn queries() -> Result<Vec<Query>> {
+pub fn queries() -> Result<Vec<Query>> {
     let mut found = Vec::new();
-    for (path, dashboard) in dashboards()? {
-        for panel in panels(&dashboard) {
+    for (_, dashboard) in dashboards()? {
+        let is_operator = dashboard["uid"] == "quorate-operator";
+        let prefix = if is_operator { "Operator/" } else { "" };
+        for panel in panels(&dashboard).flat_map(|it| panels(it).chain([it])) {
+            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+            let columns = &panel["transformations"][1]["options"]["renameByName"];
             for target in panel["targets"].as_array().into_iter().flatten() {
+                let column = &columns[format!("Value #{}", text(&target["refId"]))];
+                let row = format!("{} {{{{}}}}", column.as_str().unwrap_or("Value"));
                 found.push(Query {
-                    dashboard: shell::shown(&path),
-                    panel: panel["title"].as_str().unwrap_or_default().to_owned(),
-                    expression: target["expr"].as_str().unwrap_or_default().to_owned(),
+                    place: format!("{prefix}{}", text(&panel["title"])),
+                    expression: text(&target["expr"]),
+                    legend: target["legendFormat"].as_str().map_or(row, str::to_owned),
                 });
             }
         }
@@ -64,7 +70,7 @@ fn queries() -> Result<Vec<Query>> {
 }
 
 /// The queries of etcd's own dashboard and alerts: what is shown, and the query.
-fn mixin() -> Vec<(&'static str, &'static str)> {
+pub fn mixin() -> Vec<(&'static str, &'static str)> {
     let lines = include_str!("mixin.txt").lines();
     let lines = lines.filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_once(" | ")).collect()
@@ -79,10 +85,7 @@ fn used() -> Result<BTreeMap<Selector, String>> {
         }
     };
     for query in queries()? {
-        add(
-            &query.expression,
-            format!("{}, panel `{}`", query.dashboard, query.panel),
-        );
+        add(&query.expression, format!("panel `{}`", query.place));
     }
     for alert in alerts::all()? {
         add(&alert.expression, format!("alert {}", alert.name));
@@ -108,58 +111,8 @@ fn used() -> Result<BTreeMap<Selector, String>> {
     Ok(used)
 }
 
-/// What a live Prometheus is asked: every query of every dashboard, every query of etcd's mixin,
-/// and for every alert whether the series are there, with the labels, that it looks at. `of` says
-/// which series are scraped.
-pub fn questions(of: impl Fn(&str) -> bool, tls: bool) -> Result<Vec<Question>> {
-    let mut questions = Vec::new();
-    let mut add = |place: String, expression: &str| {
-        let expression = expression
-            .replace("$__rate_interval", "10s")
-            .replace("$namespace", "local")
-            .replace("$cluster", "demo")
-            .replace("$pod", ".*");
-        questions.push(Question { place, expression });
-    };
-    let asked = |expression: &str| {
-        let names = promql::metrics(expression);
-        names
-            .iter()
-            .all(|name| of(name) && (tls || name != ONLY_WITH_TLS))
-    };
-    for query in queries()? {
-        if asked(&query.expression) {
-            let place = format!("{}, panel `{}`", query.dashboard, query.panel);
-            add(place, &query.expression);
-        }
-    }
-    for (name, expression) in mixin().into_iter().filter(|(_, query)| asked(query)) {
-        add(format!("etcd's mixin, {name}"), expression);
-    }
-    for alert in alerts::all()? {
-        for selector in promql::selectors(&alert.expression) {
-            if !asked(&selector.name) {
-                continue;
-            }
-            let each =
-                selector
-                    .matchers
-                    .iter()
-                    .map(|(label, operator, value)| match label == "job" {
-                        true => format!("{label}{operator}{value}"),
-                        false => format!("{label}!=\"\""),
-                    });
-            let labels = each.collect::<Vec<_>>().join(",");
-            // An operation in flight is over before one looks.
-            let expression = format!("last_over_time({}{{{labels}}}[5m])", selector.name);
-            add(format!("alert {}", alert.name), &expression);
-        }
-    }
-    Ok(questions)
-}
-
 /// Who reports a metric. `up` and `ALERTS` are Prometheus' own.
-pub fn reporter(name: &str) -> &'static str {
+fn reporter(name: &str) -> &'static str {
     match name {
         "up" | "ALERTS" => "prometheus",
         _ if name.starts_with("quorate_operator_") => "operator",
@@ -228,7 +181,7 @@ fn declared() -> Result<BTreeMap<String, Family>> {
 
 /// A tidy rule: node or operator declares every family that is used, and every label that is asked
 /// of it. What a running process reports is compared by the tests of those crates, and by
-/// `--scrape` and `--live`.
+/// `--states` and `--live`.
 pub fn metrics_are_listed_and_exist() -> Result<Vec<Finding>> {
     let families = declared()?;
     let mut found = Vec::new();
@@ -269,19 +222,25 @@ pub fn panels_are_complete() -> Result<Vec<Finding>> {
             ));
         }
         let (mut ids, mut taken) = (Vec::new(), Vec::new());
-        for panel in panels(&dashboard) {
+        // The panels of a collapsed row can overlap only each other.
+        let rows = panels(&dashboard).flat_map(|row| panels(row).map(|it| (&row["id"], it)));
+        for (row, panel) in panels(&dashboard).map(|it| (&Value::Null, it)).chain(rows) {
             let title = panel["title"].as_str().unwrap_or_default();
             if ids.contains(&panel["id"]) {
                 found.push(format!("{shown}: `{title}`: its id is used twice"));
             }
             ids.push(panel["id"].clone());
             let place = Place::of(&panel["gridPos"]);
-            if taken.iter().any(|other| place.overlaps(other)) || place.right > 24 {
+            if taken
+                .iter()
+                .any(|(of, other)| *of == row && place.overlaps(other))
+                || place.right > 24
+            {
                 found.push(format!(
                     "{shown}: `{title}` overlaps another panel or the edge"
                 ));
             }
-            taken.push(place);
+            taken.push((row, place));
             if panel["type"] == "row" {
                 continue;
             }
@@ -359,4 +318,12 @@ pub fn parse(tools: &Tools) -> Result<()> {
     checked?;
     println!("chart: {count} panel queries are valid PromQL");
     Ok(())
+}
+
+/// Checks the dashboards against the TypeScript types in Grafana's schema package.
+pub fn check_schema() -> Result<()> {
+    packages::need("npm", "npm")?;
+    let prefix = "--prefix=xtask/grafana";
+    shell::run("npm", &[prefix, "--silent", "ci", "--ignore-scripts"])?;
+    shell::run("npm", &[prefix, "--silent", "test"])
 }

@@ -11,10 +11,11 @@ mod cases;
 mod dashboards;
 mod docs;
 mod generate;
+mod live;
 mod prometheus;
 mod promql;
 mod render;
-mod scrape;
+mod states;
 mod tools;
 
 pub use tools::Tools;
@@ -31,6 +32,7 @@ pub use dashboards::{metrics_are_listed_and_exist, panels_are_complete};
 pub use docs::{documents_name_what_exists, every_reason_is_explained};
 pub use generate::{generated_files_are_current, write_generated};
 pub use render::rendered_manifests_are_current;
+pub use states::expected::every_panel_has_a_value;
 pub use values::{schema_is_closed, values_are_described};
 
 /// Options of `cargo xtask chart`.
@@ -39,10 +41,9 @@ pub struct Options {
     /// Write the generated and rendered files instead of comparing them.
     #[arg(long)]
     fix: bool,
-    /// Also scrape three members on loopback with Prometheus, and run every query about members.
-    #[arg(long)]
-    scrape: bool,
-    /// Also scrape an operator and its cluster on the Kubernetes test cluster, and run every query.
+    #[command(flatten)]
+    states: states::Options,
+    /// Also check the operator's panels and alerts on the Kubernetes test cluster.
     #[arg(long)]
     live: bool,
     /// With `--live`: use this running test cluster instead of starting one.
@@ -69,7 +70,10 @@ pub fn install_tools() -> Result<()> {
 /// Lints, tests and renders the chart, tests the alerts, and compares what is rendered.
 pub fn run(options: &Options) -> Result<()> {
     if options.inside {
-        return scrape::inside(&tools::Tools::ready()?);
+        return live::inside(&tools::Tools::ready()?);
+    }
+    if options.states.states.is_some() {
+        return states::run(&Tools::ready()?, &options.states);
     }
     if options.fix {
         generate::write_parts()?;
@@ -84,11 +88,9 @@ pub fn run(options: &Options) -> Result<()> {
     println!("chart: alerts");
     alerts::test(&tools)?;
     dashboards::parse(&tools)?;
-    if options.scrape {
-        scrape::local(&tools)?;
-    }
+    dashboards::check_schema()?;
     if options.live {
-        scrape::live(options.on.as_deref(), &options.profile)?;
+        live::live(options.on.as_deref(), &options.profile)?;
     }
     println!("chart: done");
     Ok(())

@@ -1,49 +1,76 @@
-//! Runs a Prometheus server for the duration of a check, and sends queries to it.
+//! Runs a Prometheus server with the project's alerts, and sends queries to it.
 //!
-//! A query succeeds only if it returns a number. A series whose value is NaN leaves a panel blank.
+//! Time runs sixty times as fast: it scrapes twice a second, and a minute in a rule is a second.
 
+use super::alerts::{self, Alert};
 use super::tools::Tools;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
+use quorate_support::{http, shell, wait};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Prometheus computes rates from several scrapes; at one a second this is enough.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two rounds of questions: several scrapes.
-const PACE: Duration = Duration::from_secs(2);
+/// No rule waits longer than this before it fires.
+pub const PENDING_SECONDS_MAX: u64 = 10;
+const SHORTENED: [(&str, &str); 5] = [
+    ("m]", "s]"),
+    ("h]", "m]"),
+    ("[4m]", "[1m]"),
+    ("4 * 3600", "60"),
+    ("+ 300", "+ 5"),
+];
 
-/// One question: where it stands, and its PromQL.
-#[derive(Clone, Debug)]
-pub struct Question {
-    /// The dashboard and panel, or the alert.
-    pub place: String,
-    /// What is asked, without variables.
-    pub expression: String,
+/// The labels of a series, and its values in the period that was queried.
+pub struct Series {
+    pub labels: BTreeMap<String, String>,
+    pub values: Vec<f64>,
 }
 
-/// A Prometheus that ends, with its folder, with this value.
+/// The `seconds` before the Unix time `end`.
+#[derive(Clone, Copy)]
+pub struct Period {
+    end: f64,
+    seconds: f64,
+}
+
+impl Period {
+    pub fn now() -> Self {
+        Self {
+            end: unix_seconds(),
+            seconds: 0.0,
+        }
+    }
+
+    pub const fn lasting(self, seconds: f64) -> Self {
+        Self { seconds, ..self }
+    }
+}
+
+/// Dropping this stops the server and deletes its directory.
 pub struct Prometheus {
     child: Child,
     dir: PathBuf,
-    promtool: PathBuf,
-    url: String,
+    port: u16,
 }
 
 impl Prometheus {
-    /// Starts one that scrapes what `scrape_configs` (YAML, at the top level) says, once a second,
-    /// and evaluates the alerts of this repository.
-    pub fn start(tools: &Tools, dir: &Path, port: u16, scrape_configs: &str) -> Result<Self> {
+    /// Starts a server with these scrape jobs, and with some of the alerts.
+    pub fn start(
+        tools: &Tools,
+        dir: &Path,
+        port: u16,
+        jobs: &[Value],
+        is_loaded: impl Fn(&Alert) -> bool,
+    ) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let rules = quorate_support::shell::root().join("deploy/alerts");
-        let config = format!(
-            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
-             rule_files: ['{}/*.yaml']\nscrape_configs:\n{scrape_configs}",
-            rules.display()
-        );
-        let file = dir.join("prometheus.yaml");
-        std::fs::write(&file, config)?;
-        let log = std::fs::File::create(dir.join("prometheus.log"))?;
+        let (file, rules) = (dir.join("prometheus.json"), dir.join("rules.json"));
+        std::fs::write(&rules, shortened_rules(is_loaded)?.to_string())?;
+        let global = json!({"scrape_interval": "500ms", "evaluation_interval": "500ms"});
+        let config = json!({"global": global, "rule_files": [rules], "scrape_configs": jobs});
+        std::fs::write(&file, config.to_string())?;
+        let log = dir.join("prometheus.log");
         let child = Command::new(&tools.prometheus)
             .arg(format!("--config.file={}", file.display()))
             .arg(format!(
@@ -53,99 +80,73 @@ impl Prometheus {
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(log)
+            .stderr(std::fs::File::create(&log)?)
             .spawn()
             .context("cannot start prometheus")?;
-        Ok(Self {
-            child,
-            dir: dir.to_path_buf(),
-            promtool: tools.promtool.clone(),
-            url: format!("http://127.0.0.1:{port}"),
+        let dir = dir.to_path_buf();
+        let server = Self { child, dir, port };
+        wait::until("the first scrapes", Duration::from_mins(1), || {
+            server
+                .query("sum_over_time(up[5s]) > 2", Period::now())
+                .is_ok_and(|it| !it.is_empty())
         })
+        .with_context(|| shell::read(&log).unwrap_or_default())?;
+        Ok(server)
     }
 
-    /// Asks everything again and again, with `load` before each round, until all has been answered
-    /// once or patience ends; what was never answered.
-    pub fn ask_all(
-        &mut self,
-        questions: &[Question],
-        mut load: impl FnMut() -> Result<()>,
-    ) -> Result<Vec<Question>> {
-        let mut open = questions.to_vec();
-        #[expect(clippy::disallowed_methods, reason = "a deadline for real processes")]
-        let start = Instant::now();
-        while !open.is_empty() && start.elapsed() < PATIENCE {
-            if let Some(status) = self.child.try_wait()? {
-                let log = std::fs::read_to_string(self.dir.join("prometheus.log"));
-                bail!(
-                    "Prometheus exited with {status}:\n{}",
-                    log.unwrap_or_default()
-                );
-            }
-            load()?;
-            std::thread::sleep(PACE); // poll interval
-            open.retain(|question| !self.answers(&question.expression));
-        }
-        Ok(open)
-    }
-
-    /// Whether a query returns a number. One that cannot be asked yet returns none.
-    fn answers(&self, expression: &str) -> bool {
-        let output = Command::new(&self.promtool)
-            .args(["query", "instant", &self.url, expression])
-            .stdin(Stdio::null())
-            .stderr(Stdio::null())
-            .output();
-        output.is_ok_and(|output| {
-            output.status.success() && has_number(&String::from_utf8_lossy(&output.stdout))
+    /// Evaluates an expression four times a second.
+    pub fn query(&self, expression: &str, Period { end, seconds }: Period) -> Result<Vec<Series>> {
+        let form = [
+            ("query", expression.to_owned()),
+            ("start", (end - seconds).to_string()),
+            ("end", end.to_string()),
+            ("step", "0.25".to_owned()),
+        ];
+        let url = format!("http://127.0.0.1:{}/api/v1/query_range", self.port);
+        let mut response = http::agent().post(url).send_form(form)?;
+        let response: Value = serde_json::from_str(&response.body_mut().read_to_string()?)?;
+        ensure!(response["status"] == "success", "{expression}: {response}");
+        let all = response["data"]["result"].as_array().into_iter().flatten();
+        all.map(|series| {
+            let values = series["values"].as_array().into_iter().flatten();
+            Ok(Series {
+                labels: serde_json::from_value(series["metric"].clone())?,
+                values: Vec::from_iter(values.filter_map(|it| it[1].as_str()?.parse::<f64>().ok())),
+            })
         })
+        .collect()
     }
 }
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // Nothing can be done about a process that is gone already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.dir);
+        // These fail only if the process has already exited.
+        drop(self.child.kill().and_then(|()| self.child.wait()));
+        drop(std::fs::remove_dir_all(&self.dir));
     }
 }
 
-/// Whether one of the lines that promtool prints, `SERIES => VALUE @[TIME]`, has a number.
-fn has_number(answer: &str) -> bool {
-    let values = answer.lines().filter_map(|line| {
-        let (_, value) = line.rsplit_once("=> ")?;
-        value.split(' ').next()
+/// Returns the job that scrapes members, each given by its pod and its address.
+pub fn member_job(members: impl IntoIterator<Item = (String, String)>) -> Value {
+    let targets = members.into_iter().map(|(pod, address)| {
+        let labels = json!({"namespace": "local", "cluster": "demo", "pod": pod});
+        json!({"targets": [address], "labels": labels})
     });
-    let mut numbers = values.filter_map(|value| value.parse::<f64>().ok());
-    numbers.any(|number| !number.is_nan())
+    json!({"job_name": "quorate-member", "static_configs": Vec::from_iter(targets)})
 }
 
-/// Says what was not answered, and fails if that is anything.
-pub fn report(what: &str, asked: usize, open: &[Question]) -> Result<()> {
-    for question in open {
-        eprintln!("no data: {}: {}", question.place, question.expression);
-    }
-    println!(
-        "chart: {} of {asked} queries return data ({what})",
-        asked - open.len()
-    );
-    if !open.is_empty() {
-        bail!("{} queries return no data", open.len());
-    }
-    Ok(())
+pub fn unix_seconds() -> f64 {
+    let since = std::time::UNIX_EPOCH.elapsed();
+    since.unwrap_or_default().as_secs_f64()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::has_number;
-
-    #[test]
-    fn an_answer_is_a_number() {
-        assert!(!has_number(""));
-        assert!(!has_number("{pod=\"a => b\"} => NaN @[1.5]\n"));
-        assert!(has_number("{} => NaN @[1.5]\nup{job=\"x\"} => 0 @[1.5]\n"));
-        assert!(has_number("{} => +Inf @[1.5]"));
-        assert!(!has_number("no answer"));
-    }
+fn shortened_rules(is_loaded: impl Fn(&Alert) -> bool) -> Result<Value> {
+    let alerts = alerts::all()?.into_iter();
+    let rules = alerts.filter(is_loaded).map(|alert| {
+        let shorten = |text: String, (long, short): &(&str, &str)| text.replace(long, short);
+        let expression = SHORTENED.iter().fold(alert.expression, shorten);
+        let pending = format!("{}s", alert.pending_minutes.min(PENDING_SECONDS_MAX));
+        json!({"alert": alert.name, "expr": expression, "for": pending})
+    });
+    Ok(json!({"groups": [{"name": "shortened", "rules": Vec::from_iter(rules)}]}))
 }

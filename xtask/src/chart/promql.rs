@@ -42,12 +42,6 @@ pub struct Selector {
     pub matchers: Vec<(String, String, String)>,
 }
 
-/// The names of the series that `expression` selects.
-pub fn metrics(expression: &str) -> BTreeSet<String> {
-    let selectors = selectors(expression).into_iter();
-    selectors.map(|selector| selector.name).collect()
-}
-
 /// The selections of series in `expression`.
 pub fn selectors(expression: &str) -> BTreeSet<Selector> {
     let mut found = BTreeSet::new();
@@ -155,7 +149,8 @@ fn after_group(text: &str, open: char, close: char) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::{metrics, selectors};
+    use super::selectors;
+    use std::collections::BTreeSet;
 
     #[test]
     fn what_is_asked_of_labels_is_taken_apart() {
@@ -190,7 +185,8 @@ mod tests {
             ("scalar(max(a)) * 60 == bool 1", "a"),
         ];
         for (expression, expected) in cases {
-            let found: Vec<String> = metrics(expression).into_iter().collect();
+            let found = BTreeSet::from_iter(selectors(expression).into_iter().map(|it| it.name));
+            let found = Vec::from_iter(found);
             assert_eq!(found.join(" "), expected, "{expression}");
         }
     }

@@ -3,10 +3,11 @@
 
 use anyhow::{Context, Result, ensure};
 use quorate_support::cluster::{Cluster, Layout, Server};
+use quorate_support::wrappers::{has_namespaces, on_a_volume};
 use quorate_support::{certificates, etcd, shell, wait};
 use serde_json::Value;
 use std::fs::{self, File};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -161,31 +162,13 @@ fn defragment(admin: &Admin<'_>) -> Result<()> {
     admin.ctl(&cluster, 0, &put).map(drop)
 }
 
-fn has_namespaces() -> bool {
-    let tried = shell::output("unshare", &["-rm", "true"]);
-    tried
-        .inspect_err(|error| eprintln!("compat: NOT CHECKED: small volumes. {error}"))
-        .is_ok()
-}
-
 /// The member has a volume of its own, which another program fills.
 fn full_disk(admin: &Admin<'_>) -> Result<()> {
     if !has_namespaces() {
         return Ok(());
     }
-    let (data, program) = (admin.dir.join("m0"), admin.dir.join("on-a-volume"));
-    fs::create_dir_all(&data)?;
-    let script = format!(
-        "#!/bin/sh\nexec unshare -rm sh -c 'mount -t tmpfs -o size=200m none \"$0\" && exec \"$@\"' \
-         {data:?} {:?} \"$@\"\n",
-        admin.server.program
-    );
-    fs::write(&program, script)?;
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o700))?;
-    let server = Server {
-        program,
-        ..admin.server.clone()
-    };
+    let data = admin.dir.join("m0");
+    let server = on_a_volume(&admin.server, &data)?;
     let cluster = admin.start(&server, 1, "")?;
     admin.ctl(&cluster, 0, "put a saved")?;
     // etcd cannot commit on a full disk, so its write must be stored before.

@@ -121,6 +121,10 @@ const RULES: &[(&str, Rule)] = &[
         chart::panels_are_complete,
     ),
     (
+        "every panel has an expected value",
+        chart::every_panel_has_a_value,
+    ),
+    (
         "every alert is tested and explained",
         chart::every_alert_is_tested_and_explained,
     ),

@@ -373,7 +373,8 @@ impl Drop for Cluster {
     }
 }
 
-fn cpu_seconds(pid: u32) -> Result<f64> {
+/// Returns the CPU seconds that a process has used.
+pub fn cpu_seconds(pid: u32) -> Result<f64> {
     let stat = shell::read(Path::new(&format!("/proc/{pid}/stat")))?;
     // Fields after the command name, which may itself contain spaces: utime and stime are the
     // 14th and 15th of the line, in clock ticks of 10 ms (USER_HZ is 100 on Linux).

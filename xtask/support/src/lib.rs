@@ -17,3 +17,4 @@ pub mod shell;
 pub mod site;
 pub mod transcript;
 pub mod wait;
+pub mod wrappers;

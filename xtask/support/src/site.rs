@@ -1,6 +1,6 @@
 //! Runs a cluster of any size whose members can be restored, copied and given a wrong clock.
 
-use crate::{shell, wait};
+use crate::{shell, wait, wrappers};
 use anyhow::{Context, Result};
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -24,17 +24,7 @@ pub struct Site {
 impl Site {
     /// Describes a cluster, without starting it.
     pub fn new(program: &Path, dir: PathBuf, port: u16, size: usize, flags: &str) -> Result<Self> {
-        fs::create_dir_all(&dir)?;
-        let source = shell::root().join("xtask/support/src/clock.c");
-        let (source, library) = (source.to_string_lossy(), dir.join("clock.so"));
-        let args = [
-            "-shared",
-            "-fPIC",
-            "-o",
-            &library.to_string_lossy(),
-            &source,
-        ];
-        shell::output("cc", &args)?;
+        wrappers::compile_clock(&dir.join("clock.so"))?;
         Ok(Self {
             program: program.to_owned(),
             dir,

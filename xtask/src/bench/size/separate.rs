@@ -4,11 +4,11 @@
 
 use super::store::Store;
 use super::{OPERATIONS, P99_GOAL, SHAPES, Shape};
-use crate::bench::disks::with_delays;
 use crate::bench::load::{QUORATE, Stage, above};
 use crate::bench::publish::number;
 use crate::bench::report::{Report, Table};
 use anyhow::{Context, Result};
+use quorate_support::wrappers::with_delays;
 use std::path::Path;
 
 /// The bandwidth of a basic cloud disk.
@@ -38,7 +38,7 @@ fn trial(stage: &Stage, memory: &Path, shape: &Shape, report: &mut Report) -> Re
     report.print_heading(Table::Background, "background work on separate disks");
     let mut servers = stage.servers.to_vec();
     let server = &mut servers[usize::from(QUORATE)];
-    *server = with_delays(stage, server, MEGABYTES_PER_S)?;
+    *server = with_delays(server, stage.dir, MEGABYTES_PER_S)?;
     let stage = Stage {
         servers: &servers,
         dir: memory,

@@ -1,0 +1,50 @@
+// Checks the dashboards against the types in Grafana's schema package, with the TypeScript compiler.
+
+import { execFileSync } from "node:child_process";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+
+const FOLDER = "../../deploy/dashboards";
+const GENERATED = "node_modules/dashboards.ts";
+const panelModule = (type, name) =>
+  `import type * as ${type} from "@grafana/schema/dist/esm/raw/composable/${type}/panelcfg/x/${name}PanelCfg_types.gen";`;
+
+const lines = [
+  'import type * as schema from "@grafana/schema";',
+  panelModule("stat", "Stat"),
+  panelModule("table", "Table"),
+  panelModule("timeseries", "TimeSeries"),
+  // JSON has the values of enums as strings. Grafana fills in the fields that are left out.
+  "type Json<T> = T extends string ? `${T}` : T extends object ? { [K in keyof T]?: Json<T[K]> } : T;",
+];
+const CUSTOM = {
+  stat: "undefined",
+  table: "table.FieldConfig",
+  timeseries: "timeseries.FieldConfig",
+};
+const check = (type, value) => lines.push(`(${JSON.stringify(value)}) satisfies Json<${type}>;`);
+
+const files = readdirSync(FOLDER).filter((name) => name.endsWith(".json"));
+for (const file of files) {
+  const { panels, templating, annotations, ...dashboard } = JSON.parse(
+    readFileSync(`${FOLDER}/${file}`),
+  );
+  check("schema.Dashboard", dashboard);
+  // The Prometheus data source adds fields that the package does not describe.
+  for (const { definition, ...variable } of templating.list)
+    check("schema.VariableModel", variable);
+  for (const { expr, step, titleFormat, ...it } of annotations.list)
+    check("schema.AnnotationQuery", it);
+  for (const panel of panels.flatMap((it) => [it, ...(it.panels ?? [])])) {
+    if (panel.type === "row") {
+      check("schema.RowPanel", { ...panel, panels: [] });
+    } else {
+      check("schema.Panel", panel);
+      check(`${panel.type}.Options`, panel.options);
+      check(CUSTOM[panel.type], panel.fieldConfig.defaults.custom);
+    }
+  }
+}
+writeFileSync(GENERATED, lines.join("\n"));
+const flags = "--noEmit --strict --skipLibCheck --module preserve --types null".split(" ");
+execFileSync("tsc", [...flags, GENERATED], { stdio: "inherit" });
+console.log(`chart: ${files.length} dashboards match Grafana's schema`);

@@ -1,0 +1,68 @@
+//! Creates programs that start a server with a slow disk, a small volume or a wrong clock.
+
+use crate::cluster::Server;
+use crate::shell;
+use anyhow::Result;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// Delays each sync by the milliseconds in the file `DATA_DIR.delay`, while that exists.
+///
+/// Unless `megabytes_per_s` is 0, each process also gets a modeled disk with that bandwidth.
+pub fn with_delays(server: &Server, dir: &Path, megabytes_per_s: u32) -> Result<Server> {
+    let program = dir.join(format!("{}-with-delays", server.name));
+    let define = format!("-DPROGRAM=\"{}\"", server.program.display());
+    let bandwidth = format!("-DBYTES_PER_US={megabytes_per_s}");
+    compile("syncs.c", &["-pthread", &define, &bandwidth], &program)?;
+    Ok(running(server, program))
+}
+
+/// Mounts a volume of 200 MiB at `data`, in a namespace of the server's own.
+pub fn on_a_volume(server: &Server, data: &Path) -> Result<Server> {
+    fs::create_dir_all(data)?;
+    let mount = "mount -t tmpfs -o size=200m none \"$0\" && exec \"$@\"";
+    let prefix = format!("unshare -rm sh -c '{mount}' {data:?}");
+    prefixed(server, &prefix, data.with_extension("on-a-volume"))
+}
+
+/// Returns whether this machine lets [`on_a_volume`] mount. Otherwise it says what is not checked.
+pub fn has_namespaces() -> bool {
+    let tried = shell::output("unshare", &["-rm", "true"]);
+    tried
+        .inspect_err(|error| eprintln!("NOT CHECKED: small volumes. {error}"))
+        .is_ok()
+}
+
+/// Puts the wall clock ahead by the seconds in the file `shift`.
+pub fn with_clock(server: &Server, shift: &Path) -> Result<Server> {
+    let library = shift.with_extension("so");
+    compile_clock(&library)?;
+    let prefix = format!("env LD_PRELOAD={library:?} CLOCK_SHIFT={shift:?}");
+    prefixed(server, &prefix, shift.with_extension("sh"))
+}
+
+pub(crate) fn compile_clock(library: &Path) -> Result<()> {
+    compile("clock.c", &["-shared", "-fPIC"], library)
+}
+
+fn compile(source: &str, flags: &[&str], output: &Path) -> Result<()> {
+    output.parent().map(fs::create_dir_all).transpose()?;
+    let source = shell::root().join("xtask/support/src").join(source);
+    let paths = ["-o", &output.to_string_lossy(), &source.to_string_lossy()];
+    shell::output("cc", &[flags, &paths].concat()).map(drop)
+}
+
+fn prefixed(server: &Server, prefix: &str, script: PathBuf) -> Result<Server> {
+    let text = format!("#!/bin/sh\nexec {prefix} {:?} \"$@\"\n", server.program);
+    fs::write(&script, text)?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o700))?;
+    Ok(running(server, script))
+}
+
+fn running(server: &Server, program: PathBuf) -> Server {
+    Server {
+        program,
+        ..server.clone()
+    }
+}
