@@ -197,3 +197,24 @@ fn defragmenting_waits_until_the_space_is_free() {
         assert!(digits.parse::<u64>().unwrap() < 1_100_000, "{digits}");
     }
 }
+
+#[test]
+fn defrag_frees_the_space_that_a_backup_holds() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}/archive", bucket.path().display());
+    let cluster = Cluster::start_with(&format!("--backup-url={url} --backup-interval=1h"));
+    run(
+        &cluster,
+        "quorate backup wait; head -c 900000 /dev/urandom > value
+         for n in 1 2 3 4 5 6; do quorate put k --value-file value; done
+         quorate compact 7; quorate defrag --timeout 50s",
+    );
+    for slot in 0..3 {
+        let (_, status) = http(cluster.port(slot), "GET", "/status", "").unwrap();
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        assert!(
+            status["db_size_bytes"].as_u64().unwrap() < 2_000_000,
+            "{status}"
+        );
+    }
+}

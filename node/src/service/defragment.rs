@@ -32,22 +32,31 @@ impl Call<'_> {
         let (mut total, mut progress_ms) = (0, service.now_ms());
         // A snapshot from the leader replaces the files, and leaves nothing to wait for.
         while service.reader()?.log().is_same(&log) {
-            let (pruned, work) = (reader.pruned_revision(), Arc::clone(&work));
+            let (pruned, asked) = (reader.pruned_revision(), Arc::clone(&work));
             // A mark needs a quorum. Without one, the active segment stays as it is.
             let can_mark = service.member().leader != 0;
-            let pending = move || Ok(work.pending(pruned.0.max(0).cast_unsigned(), can_mark));
+            let pending = move || Ok(asked.pending(pruned.0.max(0).cast_unsigned(), can_mark));
             match self.client.offload(pending).await? {
                 _ if pruned < compacted => {}
                 None => break,
                 Some(Pending::Mark) => _ = propose(self.client, Op::Noop).await?,
+                Some(Pending::Backup) if work.seal_once() => {
+                    self.await_backup(false).await.map(drop)?
+                }
+                Some(Pending::Backup) => service
+                    .config
+                    .backups
+                    .archiver
+                    .iter()
+                    .for_each(|it| it.refresh()),
                 Some(Pending::Rewrite) => {}
-                Some(Pending::Backup) => self.await_backup(false).await.map(drop)?,
             }
             if std::mem::replace(&mut total, log.sizes().total) > total {
                 progress_ms = service.now_ms();
             } else if service.now_ms() > progress_ms + STALL_MS {
                 let why = "quorate: no space was reclaimed for a minute. Check that the volume has \
-                           free space, and that no snapshot is being downloaded";
+                           free space, that the backup works, and that no snapshot is being \
+                           downloaded";
                 return Err(Status::new(Code::FailedPrecondition, why));
             }
             service.clock.timer(POLL_INTERVAL).await;

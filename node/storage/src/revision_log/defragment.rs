@@ -8,10 +8,13 @@ use super::read::LogReader;
 use super::segment::Segment;
 use super::shared::Shared;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A request to reclaim space, which lasts until it is dropped.
-pub struct Defragmentation(Arc<Shared>);
+pub struct Defragmentation {
+    shared: Arc<Shared>,
+    has_sealed: AtomicBool,
+}
 
 /// What a [`Defragmentation`] waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +31,10 @@ impl LogReader {
     /// Starts to reclaim space.
     pub fn defragment(&self) -> Defragmentation {
         self.shared.defragmenting.fetch_add(1, Ordering::Relaxed);
-        Defragmentation(Arc::clone(&self.shared))
+        Defragmentation {
+            shared: Arc::clone(&self.shared),
+            has_sealed: false.into(),
+        }
     }
 
     /// Returns whether a [`Defragmentation`] exists.
@@ -41,7 +47,7 @@ impl Defragmentation {
     /// Returns the remaining work, given the revision up to which the key index is pruned. It can
     /// wait for the disk.
     pub fn pending(&self, pruned: u64, can_mark: bool) -> Option<Pending> {
-        let (shared, _pin) = (&self.0, LogReader::new(Arc::clone(&self.0)).pin());
+        let (shared, _pin) = (&self.shared, LogReader::new(Arc::clone(&self.shared)).pin());
         let manifest = shared.manifest.lock().clone();
         let active = Arc::clone(&shared.view.read().segments[&manifest.active().id]);
         if can_mark && shared.seals_early(&active, active.len.load(Ordering::Relaxed)) {
@@ -50,14 +56,26 @@ impl Defragmentation {
         if choose(shared, &manifest, pruned) != Choice::Nothing {
             return Some(Pending::Rewrite);
         }
-        let without_hold = choose_among(shared, manifest.sealed(), pruned);
-        (without_hold != Choice::Nothing).then_some(Pending::Backup)
+        let sealed = manifest.sealed();
+        let wanted = &sealed[..sealed
+            .len()
+            .saturating_sub(self.has_sealed.load(Ordering::Relaxed).into())];
+        (can_mark && choose_among(shared, wanted, pruned) != Choice::Nothing)
+            .then_some(Pending::Backup)
+    }
+
+    /// A backup holds the newest sealed segment even when it is archived. This makes the next mark
+    /// seal another one. It returns false if it has done so before.
+    pub fn seal_once(&self) -> bool {
+        let is_first = !self.has_sealed.swap(true, Ordering::Relaxed);
+        self.shared.wants_seal.fetch_or(is_first, Ordering::Relaxed);
+        is_first
     }
 }
 
 impl Drop for Defragmentation {
     fn drop(&mut self) {
-        self.0.defragmenting.fetch_sub(1, Ordering::Relaxed);
+        self.shared.defragmenting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -71,6 +89,6 @@ impl Shared {
         let dead = || active.dead.load(Ordering::Relaxed);
         // Renewed leases and other rows leave a few obsolete bytes in every new segment.
         let dead_min = (len * DEAD_PERCENT_URGENT / 100).max(self.options.segment_bytes / 256);
-        self.is_defragmenting() && dead() > dead_min
+        self.is_defragmenting() && (dead() > dead_min || self.wants_seal.load(Ordering::Relaxed))
     }
 }

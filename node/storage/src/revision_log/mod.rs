@@ -255,6 +255,9 @@ impl RevisionLog {
         let (segment, end, compacted) = (self.active.id, self.end, self.compacted);
         let is_full = end >= self.shared.options.segment_bytes;
         let next = (is_full || self.shared.seals_early(&self.active, end)).then(|| self.roll(mark));
+        if next.is_some() {
+            self.shared.wants_seal.store(false, Ordering::Relaxed);
+        }
         self.announce(MarkPoint {
             segment,
             end,

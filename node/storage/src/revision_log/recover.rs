@@ -182,6 +182,7 @@ fn assemble(
         suspicion: AtomicBool::new(false),
         rows: Mutex::new(rows),
         defragmenting: AtomicU32::new(0),
+        wants_seal: false.into(),
         hold: OnceLock::new(),
     });
     RevisionLog::assemble(shared, active, end, mark, compacted)

@@ -49,6 +49,8 @@ pub(super) struct Shared {
     pub rows: Mutex<Rows>,
     /// The number of callers that wait for space to be reclaimed.
     pub defragmenting: AtomicU32,
+    /// Whether one of them wants the active segment sealed, whatever it holds.
+    pub wants_seal: AtomicBool,
     /// Set if the member backs up continuously.
     pub hold: OnceLock<Arc<Hold>>,
 }
