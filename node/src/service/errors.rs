@@ -219,7 +219,14 @@ pub(super) fn keyspace_throttled() -> Status {
 /// Returns whether the cause of an error is the caller's keyspace, and not the server.
 pub(crate) fn is_keyspace_rejection(status: &Status) -> bool {
     let is_limit = |text: &String| std::ptr::eq(text.as_str(), &*status.message);
-    KEYSPACE_LIMITS.iter().any(is_limit) || *status == KEYSPACE_SUSPENDED
+    KEYSPACE_LIMITS.iter().any(is_limit)
+        || [
+            KEYSPACE_SUSPENDED,
+            KEYSPACE_MOVING,
+            KEYSPACE_REROUTING,
+            KEYSPACE_CHANGED,
+        ]
+        .contains(status)
 }
 
 /// Clients retry on this code, so they come back when the keyspace is resumed.

@@ -60,17 +60,7 @@ impl Service {
                 .with_label_values(&[name, stage])
                 .set(is_on.into());
         }
-        let full = standing.shortage.map(|shortage| match shortage {
-            Shortage::Quota { .. } => "quota",
-            Shortage::Disk { .. } => "volume",
-            Shortage::Memory(_) => "memory",
-        });
-        for resource in ["quota", "volume", "memory"] {
-            let is_full = full == Some(resource);
-            of.shortage
-                .with_label_values(&[resource])
-                .set(is_full.into());
-        }
+        self.update_shortage(&standing);
         of.alarms.reset();
         for alarm in self.alarms() {
             of.alarms
@@ -95,6 +85,26 @@ impl Service {
         match standing.stored.is_some() && standing.member.applied > 0 {
             true => self.metrics.render(),
             false => self.metrics.render_without(&OF_THE_STATE),
+        }
+    }
+
+    fn update_shortage(&self, standing: &Standing) {
+        let of = &self.metrics.server;
+        // One rejected write that is larger than the free space does not make a quota full.
+        let is_lasting = |shortage: &Shortage| !matches!(shortage, Shortage::Quota { in_use_bytes, quota_bytes } if *in_use_bytes < quota_bytes / 10 * 9);
+        let shortage = self
+            .shortage_for(1)
+            .or(standing.shortage.filter(is_lasting));
+        let full = shortage.map(|shortage| match shortage {
+            Shortage::Quota { .. } => "quota",
+            Shortage::Disk { .. } => "volume",
+            Shortage::Memory(_) => "memory",
+        });
+        for resource in ["quota", "volume", "memory"] {
+            let is_full = full == Some(resource);
+            of.shortage
+                .with_label_values(&[resource])
+                .set(is_full.into());
         }
     }
 }

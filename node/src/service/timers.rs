@@ -142,7 +142,7 @@ impl<'a> Stopwatch<'a> {
         (self.phase, self.since_ns) = (phase, now_ns);
     }
 
-    /// Leaves out the time that a keyspace's rate limit has taken. The server was not slow.
+    /// Leaves out the time that the limits of a keyspace have taken. The server was not slow.
     pub(super) fn resume_after(&mut self, scope: &Scope) {
         if scope.keyspace().is_some() {
             self.since_ns = self.client.service.clock.monotonic_ns();

@@ -47,7 +47,7 @@ families! {
         pub campaigns: counter "quorate_raft_campaigns_total"
             "Elections started by this member, including pre-votes.";
         pub elections_won: counter_vec "quorate_raft_elections_won_total" ["cause"]
-            "Elections that this member has won. The cause is leader_exit for a fast failover, timeout for an election timeout, and request for a transfer or a new cluster.";
+            "Elections that this member has won. The cause is leader_exit for a fast failover, timeout for an election timeout, and request for a transfer or an only voter.";
         pub messages_sent: counter "quorate_raft_messages_sent_total"
             "Raft messages sent.";
         pub messages_received: counter "quorate_raft_messages_received_total"

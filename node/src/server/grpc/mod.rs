@@ -105,15 +105,16 @@ pub async fn serve(
             .await
         }
     };
+    let status = ended.unwrap_or_else(|status| {
+        refuse(&mut respond, &status);
+        status
+    });
     if let Some((spans, span)) = spans.zip(span) {
-        spans.end(span, *ended.as_ref().unwrap_or_else(|status| &status.code));
+        spans.end(span, status.code);
     }
-    match ended {
-        Ok(code) => counted.end(code),
-        Err(status) => {
-            refuse(&mut respond, &status);
-            counted.fail(&status);
-        }
+    match status.code {
+        Code::Ok => counted.end(Code::Ok),
+        _ => counted.fail(&status),
     }
 }
 
@@ -182,7 +183,7 @@ async fn unary(
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
     span: &mut Option<spans::Open>,
-) -> Result<Code, Status> {
+) -> Result<Status, Status> {
     let metrics = &connection.context.metrics.server;
     let message = read_message(connection, &headers, body).await?;
     if let Some(span) = span {
@@ -197,7 +198,7 @@ async fn unary(
     let made = tokio::select! {
         biased;
         made = call(connection, method.rpc, headers, message) => made?,
-        _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Code::Cancelled),
+        _ = poll_fn(|task| respond.poll_reset(task)), if queues => return Ok(Status::new(Code::Cancelled, "")),
     };
     method.counters.sent.inc();
     if let Some(shape) = shape(method.rpc).filter(|_| made.is_outline()) {
@@ -205,7 +206,7 @@ async fn unary(
     }
     metrics.client_sent_bytes.inc_by(made.frames.len() as u64);
     answer(connection, respond, made.frames).await;
-    Ok(Code::Ok)
+    Ok(Status::new(Code::Ok, ""))
 }
 
 async fn answer_in_pieces(
@@ -213,15 +214,15 @@ async fn answer_in_pieces(
     respond: &mut SendResponse<Bytes>,
     shape: Shape,
     outline: Answer,
-) -> Result<Code, Status> {
+) -> Result<Status, Status> {
     let pieces = pieces::protobuf(&connection.client, shape, outline).await?;
     let Ok(mut stream) = respond.send_response(head(), false) else {
-        return Ok(Code::Cancelled);
+        return Ok(Status::new(Code::Cancelled, ""));
     };
     let status = send_pieces(connection, &mut stream, pieces, None).await;
     let status = status.err().unwrap_or(Status::new(Code::Ok, ""));
     let _ = stream.send_trailers(trailers(&status));
-    Ok(status.code)
+    Ok(status)
 }
 
 async fn send_revision(
@@ -264,7 +265,7 @@ async fn streamed(
     headers: HeaderMap,
     body: RecvStream,
     respond: &mut SendResponse<Bytes>,
-) -> Result<Code, Status> {
+) -> Result<Status, Status> {
     if method.kind != Kind::BidiStream {
         let request = read_message(connection, &headers, body).await?.bytes;
         let requests = stream::iter([Ok(request)]).boxed();
@@ -285,7 +286,7 @@ async fn respond_to(
     headers: HeaderMap,
     requests: Requests,
     respond: &mut SendResponse<Bytes>,
-) -> Result<Code, Status> {
+) -> Result<Status, Status> {
     let metrics = &connection.context.metrics.server;
     let (received, bytes) = (
         method.counters.received.clone(),
@@ -317,7 +318,7 @@ async fn respond_to(
         .open(method.rpc, headers, requests.boxed())
         .await?;
     let Ok(mut stream) = respond.send_response(head(), false) else {
-        return Ok(Code::Cancelled);
+        return Ok(Status::new(Code::Cancelled, ""));
     };
     let mut turns = (0..UNASKED_SENDS_MAX).cycle();
     let mut transfer = Transfer::new(&connection.client.unsent);
@@ -334,7 +335,7 @@ async fn respond_to(
             Some(Ok(Some(whole))) => whole.frames,
             Some(Ok(None)) => break Status::new(Code::Ok, ""),
             Some(Err(status)) => break status,
-            None => return Ok(Code::Cancelled),
+            None => return Ok(Status::new(Code::Cancelled, "")),
         };
         metrics.client_sent_bytes.inc_by(frames.len() as u64);
         method
@@ -348,11 +349,11 @@ async fn respond_to(
         };
         if sent.is_err() {
             failures("send").inspect(|it| it.inc());
-            return Ok(Code::Cancelled);
+            return Ok(Status::new(Code::Cancelled, ""));
         }
     };
     let _ = stream.send_trailers(trailers(&status));
-    Ok(status.code)
+    Ok(status)
 }
 
 fn head() -> http::Response<()> {
