@@ -214,8 +214,8 @@ export function FolderDetail({ of: folder, rev, age, before }: Props & { before?
       )}
       {undeleted && (
         <p class="note" role="status">
-          Restored {counted(undeleted.restored, "key")}. Skipped {count(undeleted.existing)} that
-          exist and {count(undeleted.leased)} that had a lease.
+          Restored {counted(undeleted.restored, "key")}. Skipped: {count(undeleted.existing)}{" "}
+          existing, {count(undeleted.leased)} with a lease.
         </p>
       )}
       {mayChange && !!earlier && (

@@ -38,7 +38,10 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
     props.close();
     if (hash) location.assign(hash);
   };
-  const name = props.stored?.key ?? "";
+  const [name, setName] = useState(props.stored?.key ?? "");
+  const [isSaving, setSaving] = useState(false);
+  /** Counts replacements of the text. Each gets a new field, because Undo would garble it. */
+  const [replaced, setReplaced] = useState(0);
   const language = draft.isHex
     ? undefined
     : (languageOf(name, draft.text) ?? languageOf(name, first.text));
@@ -48,7 +51,8 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
     const key = props.stored?.key ?? typed(fields.key);
     const seen = conflict?.theirs.key === key ? conflict.theirs : (props.stored ?? missing(key));
     const mine = valueOf(draft);
-    const theirs = await replace(seen, mine);
+    setSaving(true);
+    const theirs = await replace(seen, mine).finally(() => setSaving(false));
     if (theirs) setConflict({ theirs, mine });
     else close(keysLink({ key }));
     return false;
@@ -56,6 +60,7 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
   const redraft = async (make: () => Promise<Draft>) => {
     setError(undefined);
     await make().then(setDraft, setError);
+    setReplaced(replaced + 1);
   };
   const toggle = () =>
     redraft(async () => {
@@ -78,7 +83,6 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
       verb={conflict ? "Overwrite" : problem ? "Save anyway" : "Save"}
       act={save}
       close={() => (isChanged ? setLeaving("") : close())}
-      isSticky={isChanged}
       isWide
     >
       {props.stored?.value?.startsWith("k8s") && (
@@ -92,11 +96,14 @@ export function Editor(props: { stored?: Stored; prefix?: Bytes; close(): void }
           label="Key (use \xNN for arbitrary bytes)"
           name="key"
           value={shown(props.prefix ?? "")}
+          changed={setName}
         />
       )}
       <label>
         {draft.isHex ? "Value in hexadecimal" : "Value"}
         <textarea
+          key={replaced}
+          readOnly={isSaving}
           rows={conflict ? 6 : 14}
           wrap="off"
           spellcheck={false}

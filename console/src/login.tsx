@@ -13,8 +13,13 @@ export function Login(props: {
 }) {
   const { value: status } = useLoad((signal) => get<Status>("status", signal), [], useTicks(2000));
   const cluster: Cluster | undefined = status && { status, operator: null, operatorAgeMs: 0 };
+  const logIn = (fields: Fields) =>
+    props.logIn(fields).catch((error: Error) => {
+      if (!/no leader|timed out/.test(error.message)) throw error;
+      throw new Error("The password could not be checked. Try again when there is a leader.");
+    });
   return (
-    <Dialog title="Log in" verb="Log in" act={props.logIn}>
+    <Dialog title="Log in" verb="Log in" act={logIn}>
       {props.isDenied && (
         <p class="note bad" role="alert">
           This user may not use the console, because it is the client of a keyspace. Use the command

@@ -101,6 +101,7 @@ export function Field(props: {
   type?: "password";
   value?: string;
   isOptional?: boolean;
+  changed?(text: string): void;
 }) {
   return (
     <label>
@@ -109,6 +110,7 @@ export function Field(props: {
         name={props.name}
         type={props.type as "password"}
         defaultValue={props.value}
+        onInput={(event) => props.changed?.(event.currentTarget.value)}
         required={!props.isOptional}
         autocapitalize="none"
         spellcheck={false}
@@ -130,8 +132,6 @@ export interface Question extends Children {
   verb?: string;
   /** For a dangerous act: what must be typed first. */
   toType?: string;
-  /** Escape does not close it: there is something in it to lose. */
-  isSticky?: boolean;
   isWide?: boolean;
   /** False leaves it open. */
   act?(fields: Fields): Promise<unknown>;
@@ -168,10 +168,15 @@ export function Dialog(props: Question & { close?(): void }) {
   const pressed = (event: KeyboardEvent) => {
     if (event.key === "Escape") {
       event.preventDefault();
-      if (!props.isSticky) props.close?.();
+      props.close?.();
     } else if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
       dialog.current!.querySelector("form")!.requestSubmit();
     }
+  };
+  // The browser can close a dialog by itself, but `close` may decide to keep it.
+  const closed = () => {
+    props.close?.();
+    setTimeout(() => dialog.current?.isConnected && dialog.current.showModal(), 50);
   };
   return (
     <dialog
@@ -180,9 +185,7 @@ export function Dialog(props: Question & { close?(): void }) {
       class={props.isWide ? "wide" : ""}
       onKeyDown={pressed}
       onCancel={(event) => event.preventDefault()}
-      onClose={
-        props.close && (() => (props.isSticky ? dialog.current?.showModal() : props.close!()))
-      }
+      onClose={closed}
     >
       <form onSubmit={submit}>
         <h2>{props.title}</h2>

@@ -48,7 +48,9 @@ export function Tree(props: { place: Place; age: number; open: Set<Bytes> }) {
     const add = (parent: Bytes, depth: number) => {
       if (!folders.has(parent)) folders.set(parent, [{ from: "" }]);
       for (const [at, piece] of folders.get(parent)!.entries()) {
-        const isGap = folders.get(parent)![at + 1]?.isLinked;
+        // Loading the rows above the linked key would push it out of sight.
+        const isAbove = !!piece.from && piece.from < linked && !linked.startsWith(parent);
+        const isGap = isAbove || folders.get(parent)![at + 1]?.isLinked;
         if (!piece.children) rows.push({ parent, depth, piece, isGap });
         for (const child of piece.children ?? []) {
           const isOpen = child.is_folder && open.has(child.key);

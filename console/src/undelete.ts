@@ -2,7 +2,7 @@
 
 import { bytes, call, span } from "./api";
 import { type Bytes, prefixEnd } from "./bytes";
-import type { Int } from "./format";
+import { type Int, counted } from "./format";
 
 /** A transaction stays below the default limits of a member. */
 const BATCH_KEYS = 50;
@@ -25,6 +25,16 @@ export interface Undeleted {
 /** It can be repeated after a failure, because it never overwrites a key. */
 export async function undelete(prefix: Bytes, revision: number): Promise<Undeleted> {
   const counts = { restored: 0, existing: 0, leased: 0 };
+  await copy(prefix, revision, counts).catch(({ message }: Error) => {
+    const cause = message.includes("compacted")
+      ? "that history is no longer kept. Restore the prefix from a backup, as docs/restore-prefix.md describes"
+      : message;
+    throw new Error(`The restore stopped after ${counted(counts.restored, "key")}: ${cause}`);
+  });
+  return counts;
+}
+
+async function copy(prefix: Bytes, revision: number, counts: Undeleted): Promise<void> {
   for (let from = prefix; ;) {
     const request = { ...span(from, prefixEnd(prefix)), revision, limit: BATCH_KEYS };
     const { kvs = [], more } = await call<{ kvs?: Pair[]; more?: boolean }>("kv/range", request);
@@ -36,7 +46,7 @@ export async function undelete(prefix: Bytes, revision: number): Promise<Undelet
       const created = await createMissing(pairs.splice(0, end < 0 ? Infinity : end || 1));
       for (const isCreated of created) counts[isCreated ? "restored" : "existing"]++;
     }
-    if (!more) return counts;
+    if (!more) return;
     from = `${bytes(kvs.at(-1)!.key)}\0`;
   }
 }

@@ -441,7 +441,7 @@ export const withoutUsers = {
     await store.put(kept, "new");
     await reader.click("Restore deleted keys");
     await reader.click("Restore");
-    await reader.see("Restored 119 keys. Skipped 1 that exist and 1 that had a lease.");
+    await reader.see("Restored 119 keys. Skipped: 1 existing, 1 with a lease.");
     assert.equal((await store.get(kept)).text, "new");
     assert.equal((await store.get(lost)).text, "old");
     assert.equal(await store.get("app/lock"), undefined);
