@@ -79,11 +79,12 @@ groups:
           runbook_url: docs/runbook.md#quoratememberrestarting
   - name: quorate-requests
     rules:
-      # The sums subtract the calls that a keyspace's own limits have rejected.
+      # The sums leave out mistakes such as adding a user twice, and the calls that a keyspace's own limits have rejected.
       - alert: QuorateRequestsFailing
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              unless grpc_server_handled_total{job="quorate-member", grpc_service="etcdserverpb.Auth", grpc_code="FailedPrecondition"}
               or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
@@ -101,6 +102,7 @@ groups:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              unless grpc_server_handled_total{job="quorate-member", grpc_service="etcdserverpb.Auth", grpc_code="FailedPrecondition"}
               or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
@@ -126,12 +128,12 @@ groups:
           runbook_url: docs/runbook.md#quoratealarmraised
       - alert: QuorateOutOfSpace
         expr: |
-          max by (namespace, cluster, resource) (quorate_server_shortage{job="quorate-member"}) == 1
+          quorate_server_shortage{job="quorate-member"} == 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because its {{ $labels.resource }} is full.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because its {{ $labels.resource }} is full.
           description: Reads and deletes still work. Delete keys and compact, or raise the limit.
           runbook_url: docs/runbook.md#quorateoutofspace
       - alert: QuorateRequestsSlow
@@ -183,7 +185,7 @@ groups:
         expr: |
           max by (namespace, cluster, peer) (
             quorate_raft_last_index{job="quorate-member"}
-              - on (namespace, cluster, pod) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
+              - ignoring (peer) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
           ) > 10000
         for: 10m
         labels:
@@ -232,16 +234,16 @@ groups:
           summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} has a very slow disk.
           description: The 99th percentile WAL sync latency is {{ $value | humanizeDuration }}, which exceeds the default election timeout. Move the member to a faster disk.
           runbook_url: docs/runbook.md#quoratediskslow
-      # A sync that never ends is in no histogram.
+      # A sync that never ends is in no histogram. By default, the member exits after a minute.
       - alert: QuorateDiskNotResponding
         expr: |
           quorate_disk_stalled{job="quorate-member"} == 1
-        for: 1m
+        for: 30s
         labels:
           severity: critical
         annotations:
           summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster }} does not respond.
-          description: It has completed no write for one minute. Writes need a majority of members with working disks, so stop no other member.
+          description: It has completed no write for 30 seconds. Writes need a majority of members with working disks, so stop no other member.
           runbook_url: docs/runbook.md#quoratediskslow
       - alert: QuorateQuotaNearlyUsed
         expr: |

@@ -615,7 +615,7 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="QuorateAlarmRaised", alarm_type="NOSPACE"}', value: 1}
-          - {labels: '{alertname="QuorateOutOfSpace", resource="quota"}', value: 1}
+          - {labels: '{alertname="QuorateOutOfSpace", resource="quota", pod="orders-0"}', value: 1}
           - {labels: '{alertname="QuorateDiskNotResponding", pod="orders-1"}', value: 1}
   - name: only unplanned leader changes are flapping
     interval: 1m

@@ -1,5 +1,5 @@
 # Scrape targets and alerts for the Prometheus Operator.
-# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest e1b21bdc73129466. Do not edit.
+# Rendered from charts/quorate-operator by `cargo xtask chart --fix`, digest 2ac1c6583dcc4ea6. Do not edit.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -171,6 +171,7 @@ spec:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              unless grpc_server_handled_total{job="quorate-member", grpc_service="etcdserverpb.Auth", grpc_code="FailedPrecondition"}
               or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
@@ -190,6 +191,7 @@ spec:
         expr: |
           sum by (namespace, cluster, grpc_service, grpc_method) (
             rate(grpc_server_handled_total{job="quorate-member", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])
+              unless grpc_server_handled_total{job="quorate-member", grpc_service="etcdserverpb.Auth", grpc_code="FailedPrecondition"}
               or -rate(quorate_server_keyspace_rejections_total{job="quorate-member"}[5m])
           )
             / sum by (namespace, cluster, grpc_service, grpc_method) (
@@ -216,10 +218,10 @@ spec:
           description: Reads and deletes still work. Delete keys and compact, or raise
             the limit.
           runbook_url: docs/runbook.md#quorateoutofspace
-          summary: '{{ $labels.namespace }}/{{ $labels.cluster }} rejects writes because
-            its {{ $labels.resource }} is full.'
+          summary: Member {{ $labels.pod }} of {{ $labels.namespace }}/{{ $labels.cluster
+            }} rejects writes because its {{ $labels.resource }} is full.
         expr: |
-          max by (namespace, cluster, resource) (quorate_server_shortage{job="quorate-member"}) == 1
+          quorate_server_shortage{job="quorate-member"} == 1
         for: 1m
         labels:
           severity: critical
@@ -287,7 +289,7 @@ spec:
         expr: |
           max by (namespace, cluster, peer) (
             quorate_raft_last_index{job="quorate-member"}
-              - on (namespace, cluster, pod) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
+              - ignoring (peer) group_right () quorate_raft_peer_matched_index{job="quorate-member"}
           ) > 10000
         for: 10m
         labels:
@@ -341,14 +343,14 @@ spec:
           severity: critical
       - alert: QuorateDiskNotResponding
         annotations:
-          description: It has completed no write for one minute. Writes need a majority
+          description: It has completed no write for 30 seconds. Writes need a majority
             of members with working disks, so stop no other member.
           runbook_url: docs/runbook.md#quoratediskslow
           summary: The disk of member {{ $labels.pod }} of {{ $labels.namespace }}/{{
             $labels.cluster }} does not respond.
         expr: |
           quorate_disk_stalled{job="quorate-member"} == 1
-        for: 1m
+        for: 30s
         labels:
           severity: critical
       - alert: QuorateQuotaNearlyUsed

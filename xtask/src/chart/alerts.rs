@@ -51,7 +51,11 @@ pub fn all() -> Result<Vec<Alert>> {
                 let (number, unit) = pending.split_at(pending.len() - 1);
                 alerts.push(Alert {
                     file: shown.trim_start_matches(FOLDER)[1..].to_owned(),
-                    pending_minutes: number.parse::<u64>()? * if unit == "h" { 60 } else { 1 },
+                    pending_minutes: match (number.parse::<u64>()?, unit) {
+                        (hours, "h") => hours * 60,
+                        (seconds, "s") => seconds.div_ceil(60),
+                        (minutes, _) => minutes,
+                    },
                     name: text(&rule["alert"], "alert")?,
                     expression: text(&rule["expr"], "expr")?,
                     runbook: text(&rule["annotations"]["runbook_url"], "runbook_url")?,

@@ -94,7 +94,7 @@ idle:
     Responses by code: {}
     Committed entries: 0
     Replication lag: {m0: 0, m1: 0, m2: 0}
-    Data size: {on disk m0: db_size_bytes, in use m0: db_size_in_use_bytes, "*": db_size_bytes ±50%}
+    Data size: {on disk m0: db_size_bytes, in use m0: db_size_in_use_bytes, "*": 1 to db_size_bytes * 1.5}
     Keys: 0
     Leases: 0
 rolling restart:
@@ -178,6 +178,11 @@ stalled disk:
     Failures tolerated: 0
     Error rate: 0
     Replication lag: {m2: revision ±20%, m*: 0 to 11}
+all disks stalled:
+  alerts: [QuorateDiskNotResponding, QuorateRequestsFailing, QuorateRequestsFailingBadly]
+  finally:
+    Serving: 0
+    Failures tolerated: -1
 clock skew:
   alerts: [QuorateClockWrong]
   finally:

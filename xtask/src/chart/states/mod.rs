@@ -26,7 +26,7 @@ use world::{PATIENCE, Setup, World};
 
 type State = fn(Setup<'_>) -> Result<()>;
 
-const STATES: [(&str, State); 16] = [
+const STATES: [(&str, State); 17] = [
     ("busy", busy),
     ("idle", |setup| setup.start()?.check()),
     ("rolling restart", rolling_restart),
@@ -39,7 +39,8 @@ const STATES: [(&str, State); 16] = [
     ("full quota", full_quota),
     ("full disk", full_disk),
     ("memory pressure", memory_pressure),
-    ("stalled disk", stalled_disk),
+    ("stalled disk", |setup| stalled(setup, &[2])),
+    ("all disks stalled", |setup| stalled(setup, &[0, 1, 2])),
     ("clock skew", clock_skew),
     ("denied bucket", denied_bucket),
     ("full tenant", full_tenant),
@@ -73,7 +74,7 @@ pub fn run(tools: &Tools, options: &Options) -> Result<()> {
         let part = chosen
             .chunks(STATES_PER_ROUND)
             .cycle()
-            .nth(round % STATES.len());
+            .nth(round % STATES.len().div_ceil(STATES_PER_ROUND));
         chosen = part.unwrap_or_default().to_vec();
     }
     let failed = chosen.into_iter().filter(|(state, cause)| {
@@ -251,10 +252,14 @@ fn memory_pressure(mut setup: Setup<'_>) -> Result<()> {
     world.loaded().check()
 }
 
-fn stalled_disk(mut setup: Setup<'_>) -> Result<()> {
+fn stalled(mut setup: Setup<'_>, slots: &[usize]) -> Result<()> {
+    // Whether a write ends before its client's deadline, and is timed, depends on chance.
+    setup.is_timed &= slots.len() == 1;
     setup.server = wrappers::with_delays(&setup.server, &setup.dir, 0)?;
     let mut world = setup.with("--disk-timeout=10m").start()?.loaded();
-    fs::write(world.cluster.data(2).with_extension("delay"), "600000")?;
+    for slot in slots {
+        fs::write(world.cluster.data(*slot).with_extension("delay"), "600000")?;
+    }
     world.check()
 }
 
