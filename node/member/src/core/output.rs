@@ -41,6 +41,7 @@ impl Core {
         }
         self.persistence.hold(after_persist);
         while let Some(envelope) = self.persistence.release() {
+            self.counts.sent += 1;
             self.effects
                 .send
                 .push((envelope.to.0, PeerMessage::Raft(envelope)));
