@@ -60,7 +60,8 @@ pub fn check(
         }
         if faults.is_empty() {
             let alerts = &expected["alerts"];
-            println!("chart: {state}: {count} panels are right, and the alerts are {alerts}");
+            let puts = facts.get("puts").unwrap_or(&0.0);
+            println!("chart: {state}: {count} panels are right at {puts:.0} puts/s, with {alerts}");
             return Ok(());
         }
         if reached.elapsed() > TIMEOUT {

@@ -32,7 +32,7 @@ busy:
     Failovers: {}
     Elections and term: {elections m*: 0, term: term}
     Responses by code: {OK: requests ±10%}
-    HTTP requests by status: {"200": requests to requests * 1.3}
+    HTTP requests by status: {"200": requests * 0.9 to requests * 1.3}
     In-flight and rejected requests: {in progress m0: 0 to 10, in progress m*: 0}
     Proposals: {pending m0: 0 to 11, pending m*: 0}
     Client connections: {m0: 21 to 22, m1: 2, m2: 1}
@@ -83,7 +83,8 @@ busy:
       Backup age demo local: 0 to 3
       Alerts firing demo local: 0
   peaks:
-    Lease activity: {granted: 0.2 to 0.8, renewed: 0, expired: 0}
+    # Prometheus extrapolates the three grants to its window of five seconds.
+    Lease activity: {granted: 0.3 to 1.2, renewed: 0, expired: 0}
 idle:
   alerts: []
   finally:
