@@ -49,10 +49,10 @@ enum SnapshotCommand {
     /// Write a snapshot that etcd can restore, from a cluster or from stored data.
     #[command(after_help = "\
 Examples:
-  quorate snapshot export etcd.db                                   from the running cluster
-  quorate snapshot export etcd.db --from backup.db                  from a snapshot file
-  quorate snapshot export etcd.db --from /mnt/backups/demo --at 15m from an archive
-  quorate snapshot export etcd.db --from /var/lib/etcd              from a stopped member
+  quorate snapshot export etcd.db
+  quorate snapshot export etcd.db --from backup.db
+  quorate snapshot export etcd.db --from /mnt/backups/demo --at 15m
+  quorate snapshot export etcd.db --from /var/lib/etcd
 
 The file has the history, revisions, leases, users and roles. Restore it with `etcdutl snapshot \
 restore`.")]
