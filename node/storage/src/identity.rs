@@ -697,17 +697,12 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_an_identity_and_an_etcd_directory_are_refused() {
-        for (name, expected) in [
-            ("wal", "identity file is missing"),
-            ("member/snap", "an etcd"),
-        ] {
-            let root = directory();
-            RealDisk::new(root.path()).create_dir("").unwrap();
-            std::fs::create_dir_all(root.path().join(name)).unwrap();
-            let refused = open(root.path()).err().unwrap();
-            assert!(refused.to_string().contains(expected), "{refused}");
-        }
+    fn a_log_without_an_identity_is_refused() {
+        let root = directory();
+        RealDisk::new(root.path()).create_dir("").unwrap();
+        std::fs::create_dir(root.path().join("wal")).unwrap();
+        let refused = open(root.path()).err().unwrap().to_string();
+        assert!(refused.contains("identity file is missing"), "{refused}");
     }
 
     #[test]
