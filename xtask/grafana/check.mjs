@@ -22,6 +22,8 @@ const CUSTOM = {
   timeseries: "timeseries.FieldConfig",
 };
 const check = (type, value) => lines.push(`(${JSON.stringify(value)}) satisfies Json<${type}>;`);
+const without = (object, ...names) =>
+  Object.fromEntries(Object.entries(object).filter(([name]) => !names.includes(name)));
 
 const files = readdirSync(FOLDER).filter((name) => name.endsWith(".json"));
 for (const file of files) {
@@ -30,10 +32,9 @@ for (const file of files) {
   );
   check("schema.Dashboard", dashboard);
   // The Prometheus data source adds fields that the package does not describe.
-  for (const { definition, ...variable } of templating.list)
-    check("schema.VariableModel", variable);
-  for (const { expr, step, titleFormat, ...it } of annotations.list)
-    check("schema.AnnotationQuery", it);
+  for (const it of templating.list) check("schema.VariableModel", without(it, "definition"));
+  for (const it of annotations.list)
+    check("schema.AnnotationQuery", without(it, "expr", "step", "titleFormat"));
   for (const panel of panels.flatMap((it) => [it, ...(it.panels ?? [])])) {
     if (panel.type === "row") {
       check("schema.RowPanel", { ...panel, panels: [] });

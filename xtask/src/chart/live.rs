@@ -2,6 +2,7 @@
 //!
 //! To reach the test cluster's network, it runs xtask again in that network, which calls `inside`.
 
+use super::alerts::Alert;
 use super::prometheus::{Prometheus, member_job};
 use super::states::expected::{self, Facts};
 use super::tools::Tools;
@@ -48,9 +49,9 @@ pub fn inside(tools: &Tools) -> Result<()> {
     let operator =
         json!({"job_name": "quorate-operator", "honor_labels": true, "static_configs": targets});
     let jobs = [member_job(pods(METRICS_PORT)?), operator];
-    let prometheus = Prometheus::start(tools, &dir, PROMETHEUS_PORT, &jobs, |alert| {
-        alert.file == "operator.yaml"
-    })?;
+    // New pods take longer to start than the shortened alert for missing members waits.
+    let is_loaded = |it: &Alert| it.file == "operator.yaml" && it.name != "QuorateMembersNotReady";
+    let prometheus = Prometheus::start(tools, &dir, PROMETHEUS_PORT, &jobs, is_loaded)?;
     let began = wait::now();
     kubectl(&["scale", "-n", NAMESPACE, "kvc/demo", "--replicas=5"])?;
     let ready = "--for=jsonpath={.status.readyReplicas}=5";
@@ -108,7 +109,13 @@ impl LiveCluster {
             .context("cannot start the operator")?;
         let cluster = Self(operator);
         let name = ["-n", NAMESPACE, "kvc/demo", "--timeout=180s"];
-        kubectl(&[&["wait", "--for=condition=Ready"], &name[..]].concat())?;
+        kubectl(
+            &[
+                &["wait", "--for=jsonpath={.status.readyReplicas}=3"],
+                &name[..],
+            ]
+            .concat(),
+        )?;
         Ok(cluster)
     }
 }

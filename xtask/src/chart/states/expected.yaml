@@ -210,7 +210,8 @@ full tenant:
     Keyspace requests: {full: full_requests ±15%, slow: slow_requests ±25%, halted: 0}
     Keyspace throttling: {slow: slow_requests / 2 to slow_requests}
     Keyspace watchers: 0
-# `cargo xtask chart --live` checks this one on Kubernetes. The cluster has just grown from three members to five.
+# `cargo xtask chart --live` checks this one on Kubernetes. The cluster has just grown from three members to five,
+# and cannot reach its bucket.
 operator:
   alerts: []
   finally:
@@ -222,23 +223,22 @@ operator:
     Operator/Operations: 0
     Operator/Operator is active: 1
     Operator/Members and quorum: {Desired *: 5, Members *: 5, Ready *: 5, Learners *: 0, "*": 1}
-    Operator/Conditions that need attention: {"* BackupReady": 1}
+    Operator/Conditions that need attention: {"* False BackupReady": 1, "* False Ready": 1, "* True Reconciling": 1}
     Operator/Members ready: 5
     Operator/Learners: 0
     Operator/Lease holder: {operator-0: 1}
-    Operator/Certificate expiry: {"*": certificate_seconds ±1%, "* ca?": ca_seconds ±1%}
+    Operator/Certificate expiry: {"*": 90 * 86400 ±1%, "*-ca": 3600 * 86400 ±1%}
     Operator/Outdated members: 0
     Operator/Leader changes: 0
     Operator/Watch errors: 0
-    Operator/Reconcile errors: {}
   peaks:
     Operator/Operations: 1
     Operator/Missing members: 1
-    Operator/Operation age: {"*": 1 to age}
+    Operator/Operation age: {"* {{type}}": 0, "*": 1 to age}
     Operator/Steps: {"*": 5 to 200}
-    Operator/Blocked reconciliations: {"*": 5 to 200}
+    Operator/Blocked reconciliations: 0
     Operator/Reconciliations: {"*": 0.1 to 50}
     Operator/Reconcile duration: {median: 0.001 to 10, p99: 0.001 to 30}
-    Operator/Reconcile errors: {"*": 0}
+    Operator/Reconcile errors: 0
     Operator/Work queue: {waiting: 0 to 1, running: 0 to 1}
     Operator/Kubernetes API requests: {"*": 0.1 to 100}
