@@ -650,6 +650,8 @@ fn d05_a_snapshot_is_offered_in_the_term_in_which_its_sender_led() {
     receiver.transport.identify(Some(local));
     let mut sender = driver(&follower(&leader).0, &leader);
     assert_eq!(sender.core.raft().term(), Term(TERM), "it follows by now");
+    let local = sender.history.local.clone();
+    sender.transport.identify(Some(local));
     assert!(sender.set_peers().is_ok());
     sender.send_snapshot(SnapshotWanted {
         to: MemberId(behind.member_id),
