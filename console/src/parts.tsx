@@ -173,7 +173,7 @@ export function Dialog(props: Question & { close?(): void }) {
       dialog.current!.querySelector("form")!.requestSubmit();
     }
   };
-  // The browser can close a dialog by itself, but `close` may decide to keep it.
+  // The Escape key closes a dialog, but `close` may decide to keep it.
   const closed = () => {
     props.close?.();
     setTimeout(() => dialog.current?.isConnected && dialog.current.showModal(), 50);

@@ -1,12 +1,13 @@
 //! etcd's `Maintenance.Defragment`, which waits until compacted data has left this member's disk.
 //!
-//! The member keeps serving meanwhile. Tools rely on the smaller size once the call has returned.
+//! The member keeps serving during the call. Tools rely on the smaller size once the call has returned.
 
 use super::call::Call;
 use super::errors::{Code, Status};
 use super::kv::propose;
 use super::metrics::Open;
 use super::permissions::Request;
+use quorate_base::env::within;
 use quorate_kv::Op;
 use quorate_storage::revision_log::Pending;
 use std::sync::Arc;
@@ -15,6 +16,9 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The call fails if the member has not become smaller for this long.
 const STALL_MS: u64 = 60_000;
+/// The call succeeds without a leader, as in etcd.
+const WITHOUT_LEADER: &str = "defragmented without a leader, so the newest file and the files that \
+    a backup needs keep their size; repeat the call when the cluster has a quorum";
 
 impl Call<'_> {
     /// Reclaims the space of everything that was compacted before this call.
@@ -38,10 +42,16 @@ impl Call<'_> {
             let pending = move || Ok(asked.pending(pruned.0.max(0).cast_unsigned(), can_mark));
             match self.client.offload(pending).await? {
                 _ if pruned < compacted => {}
-                None => break,
+                None if can_mark => break,
+                None => {
+                    tracing::warn!("{WITHOUT_LEADER}");
+                    break;
+                }
                 Some(Pending::Mark) => _ = propose(self.client, Op::Noop).await?,
                 Some(Pending::Backup) if work.seal_once() => {
-                    self.await_backup(false).await.map(drop)?
+                    let upload = self.await_backup(false);
+                    let limit = Duration::from_millis(STALL_MS);
+                    within(&*service.clock, limit, upload).await.transpose()?;
                 }
                 Some(Pending::Backup) => service
                     .config

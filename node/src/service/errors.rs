@@ -227,7 +227,11 @@ pub(crate) fn is_keyspace_rejection(status: &Status) -> bool {
             KEYSPACE_CHANGED,
         ]
         .contains(status)
+        || status.message.starts_with(SPANS_PARTITIONS)
 }
+
+/// Starts the error for a request with keys of several partitions.
+pub(super) const SPANS_PARTITIONS: &str = "quorate: the request spans the partitions";
 
 /// Clients retry on this code, so they come back when the keyspace is resumed.
 pub const KEYSPACE_SUSPENDED: Status = Status::fixed(

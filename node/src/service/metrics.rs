@@ -91,7 +91,13 @@ impl Service {
     fn update_shortage(&self, standing: &Standing) {
         let of = &self.metrics.server;
         // One rejected write that is larger than the free space does not make a quota full.
-        let is_lasting = |shortage: &Shortage| !matches!(shortage, Shortage::Quota { in_use_bytes, quota_bytes } if *in_use_bytes < quota_bytes / 10 * 9);
+        let is_lasting = |shortage: &Shortage| match *shortage {
+            Shortage::Quota {
+                in_use_bytes,
+                quota_bytes,
+            } => in_use_bytes >= quota_bytes / 10 * 9,
+            Shortage::Disk { .. } | Shortage::Memory(_) => true,
+        };
         let shortage = self
             .shortage_for(1)
             .or(standing.shortage.filter(is_lasting));

@@ -87,7 +87,7 @@ impl Service {
         }
     }
 
-    /// Returns the points after the one at `after_ms`, or all of them if there is no such point.
+    /// Returns the points after the one at `after_ms`, or all points if none has that time.
     pub(crate) fn samples(&self, after_ms: u64) -> Samples {
         let limited = self.limited_keyspaces();
         let points = self.points.lock();

@@ -5,7 +5,7 @@ use quorate_backup::restore::Destination;
 use quorate_base::env::real::RealDisk;
 use quorate_kv::{Fatal, Store};
 use quorate_member::{HISTORY_DIR, WAL_DIR};
-use quorate_storage::revision_log::forget_watermark;
+use quorate_storage::revision_log::{Error as StorageError, forget_watermark};
 use quorate_storage::salvage::Stopped;
 use std::io;
 use std::path::Path;
@@ -48,6 +48,14 @@ pub fn salvage(
         );
         return Err(io::Error::other(text).into());
     }
+    if let Some(missing) = wal_dir.filter(|it| !it.is_dir()) {
+        let text = format!(
+            "--source-wal-dir {} is not a directory. Correct it. If the write-ahead log is lost, \
+             name an empty directory",
+            missing.display()
+        );
+        return Err(io::Error::other(text).into());
+    }
     if !dir.join(HISTORY_DIR).is_dir() {
         return Err(unusable(&"it is missing"));
     }
@@ -87,12 +95,12 @@ pub fn salvage(
 
 /// The storage engine's advice is for a member that is about to start.
 fn without_remedy(error: &Fatal) -> String {
-    let text = error.to_string();
-    text.split("rebuild this member")
-        .next()
-        .unwrap_or_default()
-        .trim_end_matches([' ', ':', ';', '.'])
-        .to_owned()
+    match error {
+        Fatal::Log(StorageError::Corrupt {
+            path, offset, what, ..
+        }) => format!("{path} is damaged at byte {offset}: {what}"),
+        other => other.to_string(),
+    }
 }
 
 fn unusable(why: &dyn std::fmt::Display) -> Error {

@@ -122,8 +122,7 @@ impl LiveCluster {
 
 impl Drop for LiveCluster {
     fn drop(&mut self) {
-        // While the operator is there to let it go. The test cluster may be somebody's: leave
-        // nothing.
+        // The test cluster may be in use afterward, so the KvCluster is deleted while its operator runs.
         let delete = ["delete", "-n", NAMESPACE, "kvc/demo", "--timeout=60s"];
         let deleted = kubectl(&delete);
         let namespace = ["delete", "namespace", NAMESPACE, "--wait=false"];

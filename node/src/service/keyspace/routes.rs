@@ -22,8 +22,9 @@ pub(in crate::service) fn rejection(keyspace: &Keyspace, ranges: &[Interval]) ->
         ),
         [] | [_] => return errors::KEYSPACE_REROUTING,
         owners => format!(
-            "quorate: the request spans the partitions {}; a transaction, range or watch must \
-             stay in one partition, so send one request to each",
+            "{} {}; a transaction, range or watch must stay in one partition, so send one request \
+             to each",
+            errors::SPANS_PARTITIONS,
             Vec::from_iter(owners.iter().map(|it| &*it.name)).join(", ")
         ),
     };

@@ -33,7 +33,7 @@ pub struct Load {
 
 impl Load {
     /// Sends `rate` puts per second through the gateway, and a fifth as many gets over plain HTTP.
-    /// A client goes on to the next endpoint when its member stops.
+    /// A client switches to the next endpoint when its member stops.
     pub fn start(endpoints: &[String], rate: u32, token: Option<&str>) -> Self {
         let counts = Arc::<Counts>::default();
         let clients = (0..CLIENTS).map(|client| {
